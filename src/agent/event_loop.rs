@@ -218,9 +218,7 @@ async fn run_agent(
         tracker.spawn(until_cancelled(down.clone(), super::cgroup::memory::protect_reserved()));
     }
     let steps = StepManager::new(&config, &env, leader_link.members());
-    let steps = runtimes.is_real_host.then_some(steps);
-    let secrets =
-        runtimes.is_real_host.then(|| SecretManager::new(&config, &env, leader_link.members()));
+    let secrets = SecretManager::new(&config, &env, leader_link.members());
     // An agent that only stops leftover tasks does not connect to a server.
     let leader_link = if stop.is_cancelled() {
         tracker.spawn(async { drop(leader_link) })
@@ -243,7 +241,9 @@ async fn run_agent(
         runtimes: BTreeMap::new(),
         steps,
         secrets,
-        sandboxes: runtimes.is_real_host.then(|| Arc::new(Sandboxes::new(&config))),
+        sandboxes: runtimes
+            .is_real_host
+            .then(|| Arc::new(Sandboxes::new(&config, env.egress.clone()))),
         hooks: hooks::HookTasks::default(),
         start_cancels: BTreeMap::new(),
         probes: BTreeMap::new(),
@@ -297,10 +297,8 @@ struct EventLoop {
     events: mpsc::Sender<Event>,
     to_link: mpsc::Sender<ToLink>,
     runtimes: BTreeMap<&'static str, Arc<dyn Runtime>>,
-    /// Steps of runs; none if tasks don't run on this machine.
-    steps: Option<StepManager>,
-    /// None if tasks don't run on this machine.
-    secrets: Option<SecretManager>,
+    steps: StepManager,
+    secrets: SecretManager,
     /// None if tasks don't run on this machine.
     sandboxes: Option<Arc<Sandboxes>>,
     hooks: hooks::HookTasks,
@@ -643,9 +641,7 @@ impl EventLoop {
                 let kept = self.output.clone().zip(self.views(key.alloc, Some(&key.task)).pop());
                 let steps = self.steps.clone();
                 self.spawn(async move {
-                    if let Some(steps) = steps {
-                        steps.remove(&key).await;
-                    }
+                    steps.remove(&key).await;
                     if let Some((output, view)) = kept {
                         output.flush(&view).await;
                     }

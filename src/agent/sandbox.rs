@@ -26,7 +26,7 @@ use super::runtime::RuntimeError;
 use super::volumes::checked_path;
 use crate::archive::fetched::Destination;
 use crate::archive::{ArchiveError, open_file};
-use crate::env::egress::Loopback;
+use crate::env::egress::{Loopback, SharedEgress};
 use crate::limits::{DOCKER_CONFIG_BYTES_MAX, FETCH_BYTES_MAX, FETCH_FILES_MAX};
 use crate::model::agent::Config;
 use crate::model::fetch::{Fetch, MESOS_SANDBOX_VARIABLE};
@@ -93,6 +93,7 @@ pub(super) struct Sandboxes {
     volume_roots: Vec<PathBuf>,
     cache: FetchCache,
     downloads: Semaphore,
+    egress: SharedEgress,
 }
 
 fn failed(why: impl std::fmt::Display) -> RuntimeError {
@@ -113,7 +114,7 @@ fn create_dir(dir: &Path, mode: u32) -> io::Result<()> {
 }
 
 impl Sandboxes {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Config, egress: SharedEgress) -> Self {
         let data = fs::canonicalize(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
         Self {
             dir: data.join("sandboxes"),
@@ -121,6 +122,7 @@ impl Sandboxes {
             volume_roots: config.volume_roots.clone(),
             cache: FetchCache::open(data.join("fetched"), config.fetch_cache_size),
             downloads: Semaphore::new(DOWNLOAD_CONCURRENCY),
+            egress,
         }
     }
 
@@ -243,6 +245,7 @@ impl Sandboxes {
         let mut to = tokio::fs::File::from_std(partial.reopen().map_err(text)?);
         let credentials = fetch.secret.as_ref().and_then(|name| request.credentials.get(name));
         download::download(
+            &self.egress,
             fetch,
             credentials.map(String::as_str),
             loopback,

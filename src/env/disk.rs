@@ -1,9 +1,42 @@
-//! Durable files, on all kinds of file systems.
+//! Durable files, on all kinds of file systems, and what a process may know of those.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
+
+/// tmpfs and ramfs, as statfs(2) names them.
+const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+
+/// The properties of a host's file systems. Files themselves are real also in a simulation, since
+/// tasks share them by their paths; work on them runs on [`Offload`](crate::Offload).
+pub trait FileSystems: Send + Sync + std::fmt::Debug {
+    /// The free space for files in `dir`.
+    ///
+    /// # Errors
+    /// The file system reported an error.
+    fn available_bytes(&self, dir: &Path) -> io::Result<u64>;
+
+    /// Whether files in `dir` are kept in memory only.
+    fn is_in_memory(&self, dir: &Path) -> bool;
+}
+
+pub type SharedFileSystems = Arc<dyn FileSystems>;
+
+#[derive(Debug)]
+pub(crate) struct OsFileSystems;
+
+impl FileSystems for OsFileSystems {
+    fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
+        let space = rustix::fs::statvfs(dir)?;
+        Ok(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
+    fn is_in_memory(&self, dir: &Path) -> bool {
+        rustix::fs::statfs(dir).is_ok_and(|found| IN_MEMORY.contains(&(found.f_type as u32)))
+    }
+}
 
 /// Syncs a directory, so that new and renamed files in it are durable.
 ///

@@ -1,100 +1,110 @@
-//! HTTP calls to programs outside the cluster, at addresses that users have specified.
+//! The client for HTTP calls to programs outside the cluster. Each use states its [`EgressRules`].
+//! No error has the URL, which may be a credential.
+//!
+//! Start at [`EgressClient`].
 
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+mod addresses;
+mod message;
+mod os;
 
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::redirect::Policy;
+use std::fmt::Debug;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-/// Whether the loopback interface of this host may be called.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loopback {
-    Allowed,
-    Refused,
+use futures::future::BoxFuture;
+pub use reqwest::{StatusCode, Url, header};
+
+pub use self::addresses::{FORBIDDEN, Loopback, is_forbidden};
+pub use self::message::{EgressError, EgressRequest, EgressResponse};
+pub(crate) use self::os::OsEgress;
+
+/// Carries requests to the outside: the machine's network, or a simulated one.
+pub trait Egress: Send + Sync + Debug {
+    /// Returns once the response has begun.
+    fn send<'a>(
+        &'a self,
+        client: &'a EgressClient,
+        request: EgressRequest,
+    ) -> BoxFuture<'a, Result<EgressResponse, EgressError>>;
 }
 
-impl Loopback {
-    fn may_reach(self, address: IpAddr) -> bool {
-        may_reach(address) && (self == Self::Allowed || !address.to_canonical().is_loopback())
-    }
+pub type SharedEgress = Arc<dyn Egress>;
+
+/// Which addresses a client reaches, and how.
+#[derive(Debug, Clone, Copy)]
+pub enum EgressRoute {
+    /// For addresses from jobs and policies: none at which hosts serve credentials, also after a
+    /// lookup or a redirect. It uses no proxy, which would resolve names itself.
+    Restricted(Loopback),
+    /// Any address, without a proxy.
+    Direct,
+    /// Any address, through the proxy that the environment variables name.
+    SystemProxy,
 }
 
-/// A client that never resolves a name to an address at which hosts serve credentials; see
-/// [`is_forbidden`] for literal addresses. It follows no redirect.
-pub fn client(loopback: Loopback) -> reqwest::ClientBuilder {
-    reqwest::Client::builder()
-        // It could lead to an address that jobs must not reach.
-        .redirect(Policy::none())
-        .no_proxy()
-        .dns_resolver(Arc::new(EgressResolver(loopback)))
-}
+/// Allows a redirect to a URL after the earlier ones, or returns why not.
+pub type RedirectCheck = fn(&Url, &[Url]) -> Result<(), String>;
 
-/// Whether a URL has an address that jobs must not reach.
-pub fn is_forbidden(url: &str, loopback: Loopback) -> bool {
-    let literal = reqwest::Url::parse(url).ok().and_then(|url| {
-        let host = url.host_str()?.trim_matches(['[', ']']).to_owned();
-        host.parse::<IpAddr>().ok()
-    });
-    literal.is_some_and(|address| !loopback.may_reach(address))
-}
-
-/// Why an address is not called.
-pub const FORBIDDEN: &str = "its address is one that only this host can reach; use another \
-    one, or for a webhook at a loopback address set local: true";
-
-/// Whether jobs may have a server call an address. Clouds give out credentials at link-local ones.
-fn may_reach(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(address) => {
-            !address.is_link_local()
-                && !address.is_multicast()
-                && !address.is_unspecified()
-                && !address.is_broadcast()
-        }
-        IpAddr::V6(address) => {
-            !address.is_unicast_link_local() && !address.is_multicast() && !address.is_unspecified()
-                // Where Amazon has the same on IPv6.
-                && address.segments()[..2] != [0xfd00, 0x0ec2]
-        }
-    }
-}
-
-/// Resolves names, and filters out the addresses that jobs must not reach.
+/// What applies to all requests of a client.
 #[derive(Debug)]
-struct EgressResolver(Loopback);
+pub struct EgressRules {
+    pub route: EgressRoute,
+    /// None: a redirect is returned like any response. Credentials never follow to another origin.
+    pub redirects: Option<RedirectCheck>,
+    /// None: it trusts the authorities of the host.
+    pub tls: Option<rustls::ClientConfig>,
+    pub sends_user_agent: bool,
+    pub connect_timeout: Option<Duration>,
+    /// How long a server may send nothing.
+    pub read_timeout: Option<Duration>,
+}
 
-impl Resolve for EgressResolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        let loopback = self.0;
-        Box::pin(async move {
-            let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
-            let allowed: Vec<SocketAddr> =
-                found.filter(|address| loopback.may_reach(address.ip())).collect();
-            if allowed.is_empty() {
-                return Err(FORBIDDEN.into());
-            }
-            Ok(Box::new(allowed.into_iter()) as Addrs)
-        })
+impl EgressRules {
+    /// Without redirects and timeouts.
+    pub fn new(route: EgressRoute) -> Self {
+        Self {
+            route,
+            redirects: None,
+            tls: None,
+            sends_user_agent: false,
+            connect_timeout: None,
+            read_timeout: None,
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn jobs_reach_no_credentials_of_the_host() {
-        for (address, may) in [
-            ("192.0.2.7", true),
-            ("10.0.0.1", true),
-            ("169.254.169.254", false),
-            ("::ffff:169.254.169.254", false),
-            ("fe80::1", false),
-            ("fd00:ec2::254", false),
-            ("0.0.0.0", false),
-            ("2001:db8::1", true),
-        ] {
-            assert_eq!(may_reach(address.parse().unwrap()), may, "{address}");
+impl EgressRoute {
+    fn check(self, url: &str) -> Result<(), EgressError> {
+        match self {
+            Self::Restricted(loopback) if is_forbidden(url, loopback) => {
+                Err(EgressError::Forbidden)
+            }
+            _ => Ok(()),
         }
+    }
+}
+
+/// Sends requests under one set of rules.
+#[derive(Debug)]
+pub struct EgressClient {
+    egress: SharedEgress,
+    rules: EgressRules,
+    /// Created for the first request: most clusters never send one.
+    pool: OnceLock<Result<reqwest::Client, EgressError>>,
+}
+
+impl EgressClient {
+    /// `egress` is [`Env::egress`](crate::Env::egress).
+    pub fn new(egress: &SharedEgress, rules: EgressRules) -> Self {
+        Self { egress: egress.clone(), rules, pool: OnceLock::new() }
+    }
+
+    /// Returns once the response has begun, whatever its status.
+    ///
+    /// # Errors
+    /// See [`EgressError`].
+    pub async fn send(&self, request: EgressRequest) -> Result<EgressResponse, EgressError> {
+        self.rules.route.check(&request.url)?;
+        self.egress.send(self, request).await
     }
 }

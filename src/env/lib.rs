@@ -6,6 +6,7 @@ pub mod suspend;
 pub mod clock;
 pub mod disk;
 pub mod fault;
+pub mod file;
 pub mod memory;
 pub mod net;
 pub mod observe;
@@ -16,10 +17,16 @@ pub mod work;
 
 use orch_model::{self as model, limits};
 
+use std::error::Error;
+use std::sync::Arc;
+
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::clock::{SharedClock, SystemClock};
+use crate::disk::{OsFileSystems, SharedFileSystems};
+use crate::egress::{OsEgress, SharedEgress};
 use crate::net::{OsNet, SharedNet};
 
 /// Clock, network and threads, which simulations replace. Clones share them.
@@ -31,7 +38,11 @@ pub struct Env {
     pub net: SharedNet,
     /// Connections to members of the cluster: encrypted, unless it runs without certificates.
     pub members: SharedNet,
-    /// Runs long computations.
+    /// HTTP calls to programs outside the cluster.
+    pub egress: SharedEgress,
+    /// Free space and kind of the file systems.
+    pub file_systems: SharedFileSystems,
+    /// Runs long computations and work on files.
     pub offload: Offload,
 }
 
@@ -39,7 +50,14 @@ impl Env {
     /// The real clock, network and threads.
     pub fn machine() -> Self {
         let (clock, net) = (SystemClock::shared(), OsNet::shared());
-        Self { clock, members: net.clone(), net, offload: Offload::Threads }
+        Self {
+            clock,
+            members: net.clone(),
+            net,
+            egress: Arc::new(OsEgress),
+            file_systems: Arc::new(OsFileSystems),
+            offload: Offload::Threads,
+        }
     }
 }
 
@@ -68,6 +86,25 @@ impl Offload {
         }
     }
 
+    /// Runs `work` on the items of a channel: on a thread as they arrive, inline once all are there.
+    ///
+    /// # Errors
+    /// It panicked, or the process is stopping.
+    pub async fn consume<I: Send + 'static, T: Send + 'static>(
+        self,
+        mut items: mpsc::Receiver<I>,
+        work: impl FnOnce(&mut dyn Iterator<Item = I>) -> T + Send + 'static,
+    ) -> std::io::Result<T> {
+        if self == Self::Threads {
+            return self.run(move || work(&mut std::iter::from_fn(|| items.blocking_recv()))).await;
+        }
+        let mut all = Vec::new();
+        while let Some(item) = items.recv().await {
+            all.push(item);
+        }
+        Ok(work(&mut all.into_iter()))
+    }
+
     /// Starts work that sometimes waits for other tasks.
     pub fn spawn<T: Send + 'static>(
         self,
@@ -83,11 +120,12 @@ impl Offload {
     }
 }
 
+/// The innermost source of an error.
+pub fn root_source<'e>(error: &'e (dyn Error + 'static)) -> &'e (dyn Error + 'static) {
+    error.source().map_or(error, root_source)
+}
+
 /// The text of the innermost source of an error.
-pub fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    cause.to_string()
+pub fn root_cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| root_source(source).to_string())
 }

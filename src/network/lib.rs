@@ -5,7 +5,7 @@
 //! `services` for the copy, at `dns/mod` for the names, at `proxy/mod` for the load balancer.
 
 use orch_auth as auth;
-use orch_env::{clock, disk, net};
+use orch_env::{self as env, clock, disk, net};
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 

@@ -2,27 +2,28 @@
 
 mod certificate;
 mod syslog;
+mod webhook;
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::Url;
-use reqwest::header::CONTENT_TYPE;
-use reqwest::redirect::Policy;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use self::certificate::ClientCertificate;
+use self::syslog::SyslogReceiver;
+use self::webhook::WebhookReceiver;
 use crate::api::{GaugeSources, export_expiries};
 use crate::audit_log::{AuditTail, FILES};
 use crate::auth::client;
 use crate::auth::identity::expiries;
 use crate::config::AuditExport;
-use crate::env::root_cause;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
+use crate::env::retry::Backoff;
+use crate::env::{Env, Offload};
 use crate::observe::metrics::Metrics;
 use crate::view::audit::AuditRow;
 
@@ -33,155 +34,140 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Timeout of an attempt.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
-struct AuditReceiver {
-    name: &'static str,
-    url: Url,
-    transport: ExportTransport,
-    certificate: Arc<ClientCertificate>,
+trait AuditReceiver: Send + Sync + 'static {
+    /// Its name in logs, metrics and the file with its position.
+    const NAME: &'static str;
+    const CONTROLLER: &'static str;
+
+    fn send(&self, rows: &[String]) -> impl Future<Output = io::Result<()>> + Send;
 }
 
-enum ExportTransport {
-    Syslog(Arc<ClientConfig>),
-    Webhook(reqwest::Client, Option<String>),
+/// What the exports of a server are started with.
+pub(super) struct AuditExports<'a> {
+    pub(super) config: &'a AuditExport,
+    pub(super) data_dir: &'a Path,
+    pub(super) env: &'a Env,
+    pub(super) metrics: &'a Metrics,
+    pub(super) gauges: &'a GaugeSources,
 }
 
-/// Starts the configured exports, until `stop`.
-pub(super) fn start(
-    config: &AuditExport,
-    data_dir: &Path,
-    (metrics, gauges): (&Metrics, &GaugeSources),
-    stop: &CancellationToken,
-) -> io::Result<()> {
-    for receiver in receivers(config)? {
-        let (name, certificate) = (receiver.name, receiver.certificate.clone());
+impl AuditExports<'_> {
+    /// Starts a controller for each configured receiver.
+    pub(super) fn start(&self, supervisor: &Supervisor) -> io::Result<()> {
+        if let Some(url) = self.config.syslog.clone() {
+            let (tls, certificate) = self.tls()?;
+            let receiver = SyslogReceiver::new(url, tls, certificate.clone());
+            supervisor.spawn(self.exporter(receiver, certificate));
+        }
+        if let Some(url) = self.config.webhook.clone() {
+            let (tls, certificate) = self.tls()?;
+            let receiver =
+                WebhookReceiver::new(&self.env.egress, url, tls, self.config.token.clone());
+            supervisor.spawn(self.exporter(receiver, certificate));
+        }
+        Ok(())
+    }
+
+    fn tls(&self) -> io::Result<(ClientConfig, Arc<ClientCertificate>)> {
+        let certificate = ClientCertificate::new(self.config.certificate.clone());
+        let mut tls = client::config(self.config.authorities.as_ref()).map_err(io::Error::other)?;
+        tls.client_auth_cert_resolver = certificate.clone();
+        // A resumed session would not show a renewed certificate.
+        tls.resumption = Resumption::disabled();
+        Ok((tls, certificate))
+    }
+
+    fn exporter<R: AuditReceiver>(
+        &self,
+        receiver: R,
+        certificate: Arc<ClientCertificate>,
+    ) -> AuditExporter<R> {
+        let Self { config, data_dir, env, metrics, gauges } = *self;
+        let (name, presented) = (R::NAME, certificate.clone());
         let tail = AuditTail::open(data_dir.join(FILES), data_dir.join(format!("{FILES}.{name}")));
         let (position, delivered) = watch::channel(tail);
         let authorities = config.authorities.as_ref().map(|all| expiries(all.certificates()));
         metrics.audit_lost.with_label_values(&[name]).reset();
         gauges.add(move |metrics, _| {
             let tail = delivered.borrow().clone();
-            // `forward` reports files that can't be read.
+            // The controller reports files that can't be read.
             if let Ok(unread) = tail.unread() {
                 let rows = unread.map_or(0, |rows| (rows.end() + 1).saturating_sub(*rows.start()));
                 let gauge = metrics.audit_undelivered.with_label_values(&[name]);
                 gauge.set(i64::try_from(rows).unwrap_or(i64::MAX));
             }
-            let own = certificate.current().map(|own| expiries(&own.cert));
+            let own = presented.current().map(|own| expiries(&own.cert));
             export_expiries(metrics, "audit_cert", own.unwrap_or_default());
             export_expiries(metrics, "audit_ca", authorities.clone().unwrap_or_default());
         });
-        let forwarding = forward(receiver, position, metrics.clone());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(forwarding));
+        let (metrics, offload) = (metrics.clone(), env.offload);
+        AuditExporter { receiver, certificate, position, next: None, metrics, offload }
     }
-    Ok(())
 }
 
-fn receivers(config: &AuditExport) -> io::Result<Vec<AuditReceiver>> {
-    let tls = || {
-        let certificate = ClientCertificate::new(config.certificate.clone());
-        let mut tls = client::config(config.authorities.as_ref()).map_err(io::Error::other)?;
-        tls.client_auth_cert_resolver = certificate.clone();
-        // A resumed session would not show a renewed certificate.
-        tls.resumption = Resumption::disabled();
-        io::Result::Ok((tls, certificate))
-    };
-    let mut receivers = Vec::new();
-    if let Some(url) = config.syslog.clone() {
-        let (mut tls, certificate) = tls()?;
-        tls.alpn_protocols.clear();
-        let transport = ExportTransport::Syslog(Arc::new(tls));
-        receivers.push(AuditReceiver { name: "syslog", url, transport, certificate });
-    }
-    if let Some(url) = config.webhook.clone() {
-        let (tls, certificate) = tls()?;
-        let mut http = reqwest::Client::builder().redirect(Policy::none());
-        if url.host_str().is_some_and(client::is_loopback) {
-            // A proxy would reach its own host, and may see the token in clear text.
-            http = http.no_proxy();
-        }
-        let http = http.tls_backend_preconfigured(tls).build().map_err(io::Error::other)?;
-        let transport = ExportTransport::Webhook(http, config.token.clone());
-        receivers.push(AuditReceiver { name: "webhook", url, transport, certificate });
-    }
-    Ok(receivers)
+struct AuditExporter<R> {
+    receiver: R,
+    certificate: Arc<ClientCertificate>,
+    position: watch::Sender<AuditTail>,
+    /// The number of the row that the receiver has to get next.
+    next: Option<u64>,
+    metrics: Metrics,
+    offload: Offload,
 }
 
-async fn forward(receiver: AuditReceiver, position: watch::Sender<AuditTail>, metrics: Metrics) {
-    let name = receiver.name;
-    let mut pause: Option<(Duration, String)> = None;
-    // The number of the row that the receiver has to get next.
-    let mut next = None;
-    let number = |line: &String| Some(serde_json::from_str::<AuditRow>(line).ok()?.number);
-    loop {
-        let mut ahead = position.borrow().clone();
-        let round = async {
-            let read = move || ahead.read().map(|rows| (rows, ahead));
-            let (rows, ahead) = tokio::task::spawn_blocking(read).await??;
-            if let Some(first) = rows.first().and_then(number) {
-                let lost = first.saturating_sub(next.unwrap_or(first));
-                next = next.max(Some(first));
-                if lost > 0 {
-                    tracing::warn!(
-                        "{lost} rows of the audit log were deleted before its {name} got them"
-                    );
-                    metrics.audit_lost.with_label_values(&[name]).inc_by(lost);
-                }
-            }
-            if !rows.is_empty() {
-                let sent = tokio::time::timeout(SEND_TIMEOUT, receiver.send(&rows)).await;
-                receiver
-                    .certificate
-                    .finish_attempt(sent.unwrap_or_else(|late| Err(late.into())))?;
-                next = next.max(rows.last().and_then(number).map(|last| last.saturating_add(1)));
-                let done = ahead.clone();
-                tokio::task::spawn_blocking(move || done.mark_delivered()).await??;
-            }
-            io::Result::Ok(ahead)
-        };
-        match round.await {
-            Ok(ahead) => {
-                position.send_replace(ahead);
-                if pause.take().is_some() {
-                    tracing::info!("the audit log reaches its {name} again");
-                }
-            }
-            Err(error) => {
+impl<R: AuditReceiver> Controller for AuditExporter<R> {
+    const NAME: &'static str = R::CONTROLLER;
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        let mut backoff = Backoff::new(POLL_INTERVAL, RETRY_DELAY_MAX);
+        let mut last_error = None;
+        loop {
+            if let Err(error) = self.send_new_rows().await {
+                let message = format!("can't send the audit log to its {}: {error}", R::NAME);
                 // Another cause may need another remedy.
-                let cause = error.to_string();
-                if pause.as_ref().is_none_or(|(_, known)| *known != cause) {
-                    tracing::warn!("can't send the audit log to its {name}: {cause}; retrying");
+                if last_error.as_ref() != Some(&message) {
+                    tracing::warn!("{message}; retrying");
                 }
-                pause = Some((
-                    pause.map_or(POLL_INTERVAL, |(time, _)| RETRY_DELAY_MAX.min(2 * time)),
-                    cause,
-                ));
+                context.failed(last_error.insert(message));
+                backoff.wait().await;
+                continue;
             }
+            if last_error.take().is_some() {
+                tracing::info!("the audit log reaches its {} again", R::NAME);
+                context.recovered();
+                backoff.reset();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        tokio::time::sleep(pause.as_ref().map_or(POLL_INTERVAL, |(time, _)| *time)).await;
     }
 }
 
-impl AuditReceiver {
-    async fn send(&self, rows: &[String]) -> io::Result<()> {
-        match &self.transport {
-            ExportTransport::Syslog(tls) => {
-                syslog::send(&self.url, (tls, &self.certificate), rows).await
-            }
-            ExportTransport::Webhook(http, token) => {
-                let mut request =
-                    http.post(self.url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
-                if let Some(token) = token {
-                    request = request.bearer_auth(token);
-                }
-                // The URL may have a secret.
-                let answer = request.body(rows.join("\n") + "\n").send().await;
-                let answer =
-                    answer.map_err(|error| io::Error::other(root_cause(&error.without_url())))?;
-                match answer.status() {
-                    status if status.is_success() => Ok(()),
-                    status => Err(io::Error::other(format!("it answered {status}"))),
-                }
+impl<R: AuditReceiver> AuditExporter<R> {
+    async fn send_new_rows(&mut self) -> io::Result<()> {
+        let number = |line: &String| Some(serde_json::from_str::<AuditRow>(line).ok()?.number);
+        let (name, mut ahead) = (R::NAME, self.position.borrow().clone());
+        let (rows, ahead) =
+            self.offload.run(move || ahead.read().map(|rows| (rows, ahead))).await??;
+        if let Some(first) = rows.first().and_then(number) {
+            let lost = first.saturating_sub(self.next.unwrap_or(first));
+            self.next = self.next.max(Some(first));
+            if lost > 0 {
+                tracing::warn!(
+                    "{lost} rows of the audit log were deleted before its {name} got them"
+                );
+                self.metrics.audit_lost.with_label_values(&[name]).inc_by(lost);
             }
         }
+        if !rows.is_empty() {
+            let sent = tokio::time::timeout(SEND_TIMEOUT, self.receiver.send(&rows)).await;
+            self.certificate.finish_attempt(sent.unwrap_or_else(|late| Err(late.into())))?;
+            self.next =
+                self.next.max(rows.last().and_then(number).map(|last| last.saturating_add(1)));
+            let done = ahead.clone();
+            self.offload.run(move || done.mark_delivered()).await??;
+        }
+        self.position.send_replace(ahead);
+        Ok(())
     }
 }

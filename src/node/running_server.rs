@@ -12,9 +12,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use super::audit::AuditLayer;
+use super::audit_export::AuditExports;
 use super::error::NodeError;
 use super::security::ServerSecurity;
-use super::{audit_export, expiries, metrics_store};
+use super::{expiries, metrics_store};
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
 use crate::auth::keys::KeyStore;
@@ -137,8 +138,6 @@ impl Server {
         let vault = Vault::new(consensus.clone(), keys);
         let signer = security.as_ref().map(|security| security.trust.signer.clone());
         let gauges = api::GaugeSources::default();
-        audit_export::start(&part.audit, &data_dir, (&metrics, &gauges), &listeners)
-            .map_err(NodeError::Audit)?;
         security.iter().for_each(|security| expiries::export_members(security, &gauges));
 
         // Background work.
@@ -156,6 +155,10 @@ impl Server {
         if let Some((config, signer)) = part.acme.zip(signer.clone()) {
             supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
         }
+        let (config, env) = (&part.audit, consensus.env());
+        AuditExports { config, data_dir: &data_dir, env, metrics: &metrics, gauges: &gauges }
+            .start(&supervisor)
+            .map_err(NodeError::Audit)?;
         let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
         let store = metrics_store::open(&data_dir, part.history_size, &clock).await;
         let (history, measurements) =

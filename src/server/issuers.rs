@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use reqwest::Url;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -18,6 +17,7 @@ use self::logins::ClientAuth;
 pub use self::logins::{DevicePollResult, LoginError, LoginTicket, LoginTokens, OidcClient};
 use crate::auth::client::private_url;
 use crate::auth::jwt::{Jwt, KeySet};
+use crate::env::egress::{SharedEgress, Url};
 use crate::env::fault;
 use crate::limits::{ISSUER_REQUESTS_MAX, ISSUERS_MAX};
 use crate::model::issuer::OidcProvider;
@@ -33,8 +33,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 const STALE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// This server's cache of providers. Clones share it.
-#[derive(Debug, Clone, Default)]
-pub struct Issuers(Arc<Mutex<BTreeMap<ProviderKey, Arc<CachedProvider>>>>);
+#[derive(Debug, Clone)]
+pub struct Issuers {
+    egress: SharedEgress,
+    cache: Arc<Mutex<BTreeMap<ProviderKey, Arc<CachedProvider>>>>,
+}
 
 /// The URL of a provider, and the authorities of its web server.
 type ProviderKey = (String, Option<String>);
@@ -98,16 +101,20 @@ fn base(url: &str) -> &str {
     url.strip_suffix(DISCOVERY).unwrap_or(url).trim_end_matches('/')
 }
 
-async fn fetch_metadata(provider: &OidcProvider) -> Result<ProviderMetadata, String> {
+async fn fetch_metadata(
+    egress: &SharedEgress,
+    provider: &OidcProvider,
+) -> Result<ProviderMetadata, String> {
     let url = private_url(&format!("{}{DISCOVERY}", base(&provider.url)))?;
     let discovery: Discovery =
-        document(provider, &url, "discovery document of OpenID Connect").await?;
+        document(egress, provider, &url, "discovery document of OpenID Connect").await?;
     if discovery.issuer.trim_end_matches('/') != base(&provider.url) {
         let named = &discovery.issuer[..discovery.issuer.floor_char_boundary(200)];
         return Err(format!("{url} names the issuer {named:?}; use exactly that URL"));
     }
     let url = private_url(&discovery.jwks_uri)?;
-    let keys = document(provider, &url, "key set; give the provider a key to sign with").await?;
+    let keys =
+        document(egress, provider, &url, "key set; give the provider a key to sign with").await?;
     Ok(ProviderMetadata { keys, discovery })
 }
 
@@ -116,13 +123,17 @@ fn endpoint(text: Option<&String>, name: &str) -> Result<Url, String> {
 }
 
 impl Issuers {
+    pub fn new(egress: SharedEgress) -> Self {
+        Self { egress, cache: Arc::default() }
+    }
+
     /// Checks that a provider answers and supports its settings. Returns its URL as its tokens have
     /// it: with or without a trailing slash.
     ///
     /// # Errors
     /// What is wrong.
-    pub async fn check(provider: &OidcProvider) -> Result<String, String> {
-        let ProviderMetadata { discovery, .. } = fetch_metadata(provider).await?;
+    pub async fn check(&self, provider: &OidcProvider) -> Result<String, String> {
+        let ProviderMetadata { discovery, .. } = fetch_metadata(&self.egress, provider).await?;
         if provider.client_id.is_some() {
             endpoint(discovery.authorization_endpoint.as_ref(), "authorization_endpoint")?;
             endpoint(discovery.token_endpoint.as_ref(), "token_endpoint")?;
@@ -131,7 +142,7 @@ impl Issuers {
     }
 
     fn cache_entry(&self, provider: &OidcProvider) -> Arc<CachedProvider> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         // Settings of issuers that were replaced.
         if all.len() > 2 * ISSUERS_MAX {
             all.clear();
@@ -164,7 +175,7 @@ impl Issuers {
         if asked.as_ref().is_none_or(|(at, _)| at.elapsed() >= pause) {
             // Noted first, since the caller may not wait for the end.
             *asked = Some((Instant::now(), Some("it is slow".to_owned())));
-            let read = fetch_metadata(provider)
+            let read = fetch_metadata(&self.egress, provider)
                 .await
                 .map(|published| (Instant::now(), Arc::new(published)));
             *asked = Some((Instant::now(), read.as_ref().err().cloned()));

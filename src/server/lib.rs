@@ -22,6 +22,7 @@ mod handle;
 pub mod issuers;
 mod leader;
 mod metrics_store;
+mod outbox;
 mod policies;
 pub mod proxy;
 mod runs;

@@ -19,7 +19,7 @@ impl EventLoop {
             owner: self.owner.borrow().clone()?,
             config: self.config.clone(),
             dns: self.dns.clone(),
-            secrets: self.secrets.clone()?,
+            secrets: self.secrets.clone(),
             tasks: self.converge.allocs().keys().flat_map(|id| self.views(*id, None)).collect(),
         })
     }

@@ -21,21 +21,21 @@ impl TaskHook for SecretRenewal {
 
     fn start(&self, agent: &EventLoop, task: RunningTask<'_>) -> Option<BoxFuture<'static, ()>> {
         let RunningTask { key, spec, runtime, handle, generation, .. } = task;
-        let (manager, secrets) = (agent.secrets.clone()?, spec.options.secrets.clone());
+        let (manager, secrets) = (agent.secrets.clone(), spec.options.secrets.clone());
         Some(Box::pin(manager.run_renewal((key, secrets), (runtime, handle), generation)))
     }
 }
 
 impl EventLoop {
     pub(super) fn remove_unused_secrets(&self) {
-        let Some(secrets) = self.secrets.as_ref().filter(|_| self.converge.is_complete()) else {
+        if !self.converge.is_complete() {
             return;
-        };
+        }
         let needed = self.converge.allocs().iter().flat_map(|(id, alloc)| {
             let tasks = alloc.assignment.spec.tasks.iter();
             let tasks = tasks.filter(|spec| SecretRenewal.applies_to(alloc, spec));
             tasks.map(|spec| TaskKey { alloc: *id, task: spec.name.clone() })
         });
-        secrets.keep_only(&needed.collect::<Vec<_>>());
+        self.secrets.keep_only(&needed.collect::<Vec<_>>());
     }
 }

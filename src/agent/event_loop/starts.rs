@@ -66,7 +66,7 @@ impl EventLoop {
             && reuse.is_none()
             && order.as_ref().is_some_and(|order| order.spec.options.secrets.registry.is_none());
         let takes = |order: &LaunchSpec| !order.spec.options.secrets.is_empty();
-        let secrets = self.secrets.clone().filter(|_| order.as_ref().is_some_and(takes));
+        let secrets = order.as_ref().is_some_and(takes).then(|| self.secrets.clone());
         self.spawn(async move {
             let began = Instant::now();
             let order = match (order, step) {
@@ -145,7 +145,7 @@ impl EventLoop {
     ) {
         let (runtime, secrets) = (self.runtimes.get("docker").cloned(), self.secrets.clone());
         let lookup = async move {
-            if let Some(secrets) = secrets.filter(|_| query.options.is_some()) {
+            if query.options.is_some() {
                 secrets.add_credentials(alloc, &mut query.task).await?;
             }
             images::lookup(&*runtime.ok_or_else(runtime_unavailable)?, &query).await
@@ -167,7 +167,7 @@ impl EventLoop {
         let runtime = self.runtimes.get("docker").cloned();
         let mut allocs = self.converge.allocs().iter().filter(|(_, alloc)| alloc.outcome.is_none());
         let running = allocs.find(|(_, alloc)| alloc.assignment.spec.id() == fetch.job);
-        let secrets = self.secrets.clone().zip(running.map(|(id, _)| *id));
+        let secrets = running.map(|(id, _)| (self.secrets.clone(), *id));
         let sandboxes = self.sandboxes.clone();
         self.spawn(async move {
             let (job, version) = (fetch.job.clone(), fetch.version);

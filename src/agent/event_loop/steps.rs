@@ -33,7 +33,7 @@ impl EventLoop {
     pub(super) fn step(&self, key: &TaskKey) -> Option<Step> {
         let known = self.converge.allocs().get(&key.alloc)?;
         let attempt = known.assignment.grant.attempt.clone().filter(|_| known.outcome.is_none())?;
-        Some(self.steps.as_ref()?.step(key.clone(), attempt))
+        Some(self.steps.step(key.clone(), attempt))
     }
 
     /// None if the task is no step, its exit was handled already, or servers would refuse its files.

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use reqwest::redirect::Policy;
-use reqwest::{Client, Url};
 use ring::digest::{Context, SHA256};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
 use super::Progress;
-use crate::env::egress::{self, FORBIDDEN, Loopback, is_forbidden};
-use crate::env::root_cause;
+use crate::env::egress::{
+    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, FORBIDDEN, Loopback,
+    SharedEgress, StatusCode, Url,
+};
 use crate::limits::FETCH_BYTES_MAX;
 use crate::model::fetch::Fetch;
 use crate::model::resources::ByteSize;
@@ -29,6 +29,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// # Errors
 /// The reason, without the URL.
 pub(super) async fn download(
+    egress: &SharedEgress,
     fetch: &Fetch,
     credentials: Option<&str>,
     loopback: Loopback,
@@ -36,20 +37,17 @@ pub(super) async fn download(
     progress: Progress<'_>,
 ) -> Result<(), String> {
     let url = Url::parse(&fetch.url).map_err(|error| error.to_string())?;
-    if is_forbidden(url.as_str(), loopback) {
-        return Err(refusal(loopback));
-    }
-    let reason = |error| reason(error, loopback);
-    // The header is not sent to another host after a redirect.
-    let request = client(loopback).map_err(reason)?.get(url);
+    let reason = |error| reason(&error, loopback);
+    let client = EgressClient::new(egress, rules(loopback));
+    let request = EgressRequest::get(url).timeout(TOTAL_TIMEOUT);
     let request = match credentials.map(|text| (text, text.split_once(':'))) {
-        Some((_, Some((user, password)))) => request.basic_auth(user, Some(password)),
+        Some((_, Some((user, password)))) => request.basic_auth(user, password),
         Some((token, None)) => request.bearer_auth(token),
         None => request,
     };
     progress(format!("fetching {}", fetch.redacted_url()));
-    let mut response = request.send().await.map_err(reason)?;
-    if response.status() != reqwest::StatusCode::OK {
+    let mut response = client.send(request).await.map_err(reason)?;
+    if response.status() != StatusCode::OK {
         let remedy = match (response.status().as_u16(), &fetch.secret) {
             (401, Some(secret)) => format!("; check the secret {secret}"),
             (401, None) => "; set secret".to_owned(),
@@ -76,31 +74,28 @@ pub(super) async fn download(
     check_digest(fetch, digest)
 }
 
-fn client(loopback: Loopback) -> reqwest::Result<Client> {
-    let redirects = Policy::custom(move |attempt| {
-        let was_encrypted = attempt.previous().iter().any(|url| url.scheme() == "https");
-        if attempt.previous().len() > REDIRECTS {
-            attempt.error("too many redirects")
-        } else if is_forbidden(attempt.url().as_str(), loopback) {
-            attempt.error(FORBIDDEN)
-        } else if was_encrypted && attempt.url().scheme() != "https" {
-            attempt.error("it redirects from https to http")
-        } else {
-            attempt.follow()
-        }
-    });
-    egress::client(loopback)
-        .redirect(redirects)
-        .referer(false)
-        .user_agent(concat!("orch/", env!("CARGO_PKG_VERSION")))
-        .connect_timeout(CONNECT_TIMEOUT)
-        .read_timeout(READ_TIMEOUT)
-        .timeout(TOTAL_TIMEOUT)
-        .build()
+fn rules(loopback: Loopback) -> EgressRules {
+    EgressRules {
+        redirects: Some(check_redirect),
+        sends_user_agent: true,
+        connect_timeout: Some(CONNECT_TIMEOUT),
+        read_timeout: Some(READ_TIMEOUT),
+        ..EgressRules::new(EgressRoute::Restricted(loopback))
+    }
 }
 
-fn reason(error: reqwest::Error, loopback: Loopback) -> String {
-    match root_cause(&error.without_url()) {
+fn check_redirect(to: &Url, previous: &[Url]) -> Result<(), String> {
+    if previous.len() > REDIRECTS {
+        Err("too many redirects".to_owned())
+    } else if to.scheme() != "https" && previous.iter().any(|url| url.scheme() == "https") {
+        Err("it redirects from https to http".to_owned())
+    } else {
+        Ok(())
+    }
+}
+
+fn reason(error: &EgressError, loopback: Loopback) -> String {
+    match error.to_string() {
         cause if cause == FORBIDDEN => refusal(loopback),
         cause if cause.contains("InvalidContentType") => {
             "the server does not speak TLS on this port; try http://".to_owned()
@@ -137,6 +132,7 @@ pub(super) fn check_digest(fetch: &Fetch, digest: Context) -> Result<(), String>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::env::egress::is_forbidden;
 
     #[test]
     fn link_local_addresses_are_refused_in_every_spelling() {

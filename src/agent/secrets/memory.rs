@@ -9,32 +9,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{Access, access, statfs};
+use rustix::fs::{Access, access};
 
 use crate::agent::launch_spec::TaskKey;
+use crate::env::disk::SharedFileSystems;
 use crate::model::agent::Config;
 
 /// The default locations; the first that is in memory and writable is used.
 const DEFAULT_ROOTS: [&str; 2] = ["/run", "/dev/shm"];
-/// tmpfs and ramfs, as statfs(2) names them.
-const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// The directory of one agent.
 #[derive(Debug, Clone)]
 pub(super) struct SecretsDir {
     root: PathBuf,
+    file_systems: SharedFileSystems,
     /// Whether it may exist; most agents never need it.
     used: Arc<AtomicBool>,
 }
 
-fn is_in_memory(dir: &Path) -> bool {
-    statfs(dir).is_ok_and(|found| IN_MEMORY.contains(&(found.f_type as u32)))
-}
-
 impl SecretsDir {
-    pub(super) fn of(config: &Config) -> Self {
+    pub(super) fn of(config: &Config, file_systems: SharedFileSystems) -> Self {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
-        let fits = |dir: &PathBuf| is_in_memory(dir) && access(dir, Access::WRITE_OK).is_ok();
+        let fits =
+            |dir: &PathBuf| file_systems.is_in_memory(dir) && access(dir, Access::WRITE_OK).is_ok();
         let usual = || DEFAULT_ROOTS.map(PathBuf::from).into_iter().find(fits);
         let place = config.secrets_dir.as_ref().map(absolute).or_else(usual);
         // Several agents may share a host.
@@ -43,7 +40,7 @@ impl SecretsDir {
         let root = place
             .unwrap_or_else(|| DEFAULT_ROOTS[0].into())
             .join(format!("orch-secrets-{own:016x}"));
-        Self { used: Arc::new(root.exists().into()), root }
+        Self { used: Arc::new(root.exists().into()), root, file_systems }
     }
 
     pub(super) fn dir(&self, key: &TaskKey) -> PathBuf {
@@ -53,7 +50,7 @@ impl SecretsDir {
     /// Makes a directory below it, which others can enter if `open`, and never list.
     pub(super) fn create(&self, dir: &Path, open: bool) -> io::Result<()> {
         let place = self.root.parent().unwrap_or(&self.root);
-        if !is_in_memory(place) {
+        if !self.file_systems.is_in_memory(place) {
             let place = place.display();
             let why =
                 format!("{place} is not in memory; start the agent with --secrets-dir on a tmpfs");

@@ -29,7 +29,7 @@ pub(super) struct SecretManager {
 
 impl SecretManager {
     pub(super) fn new(config: &Config, env: &Env, servers: watch::Receiver<Vec<String>>) -> Self {
-        Self { memory: SecretsDir::of(config), env: env.clone(), servers }
+        Self { memory: SecretsDir::of(config, env.file_systems.clone()), env: env.clone(), servers }
     }
 
     /// Removes the secrets of all tasks but these.

@@ -16,6 +16,7 @@ use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{ExecOutput, Runtime, RuntimeError};
 use crate::archive::bundle::TarBundle;
 use crate::archive::pattern::{Match, PathPattern};
+use crate::env::Offload;
 use crate::limits::SESSION_QUEUE_MAX;
 
 /// A read fails if the runtime sends nothing for this long.
@@ -30,6 +31,7 @@ pub(super) struct ArtifactCollector<'a> {
     pub(super) handle: &'a str,
     /// For temporary files.
     pub(super) dir: &'a Path,
+    pub(super) offload: Offload,
     pub(super) cancel: CancellationToken,
 }
 
@@ -61,7 +63,7 @@ impl ArtifactCollector<'_> {
                 ))),
             };
             problems.extend(found);
-            bundle = blocking(move || {
+            bundle = blocking(self.offload, move || {
                 for part in parts {
                     let file = part.file.reopen().map_err(|error| error.to_string())?;
                     let added = bundle.add(BufReader::new(file), Path::new(""));
@@ -74,7 +76,7 @@ impl ArtifactCollector<'_> {
         let finish = move || bundle.finish().map_err(|error| error.to_string())?.finish();
         let worst =
             problems.into_iter().min_by_key(|one| matches!(one, ArtifactPathError::Missing(_)));
-        Ok((blocking(finish).await?, worst))
+        Ok((blocking(self.offload, finish).await?, worst))
     }
 
     /// Adds an archive to `parts` for each read that has found something.
@@ -143,8 +145,10 @@ impl ArtifactCollector<'_> {
         let writer = writer.map_err(RuntimeError::Failed)?;
         let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
         let (feed, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
-        let repack =
-            blocking(move || root.repack(ChunkReader { chunks, rest: Bytes::new() }, writer));
+        let repack = self.offload.consume(chunks, move |chunks| {
+            root.repack(ChunkReader { chunks, rest: Bytes::new() }, writer)
+        });
+        let repack = async { repack.await.map_err(|error| error.to_string())? };
         let forward = async move {
             while let Some(piece) = timeout(STALL_TIMEOUT, pieces.recv()).await.map_err(|_| {
                 RuntimeError::Unavailable(format!("no progress for {}s", STALL_TIMEOUT.as_secs()))
@@ -226,16 +230,16 @@ fn fewer_reads(paths: Vec<PathBuf>, work: &Path) -> Vec<PathBuf> {
     roots
 }
 
-/// Reads from a channel, blocking its thread.
-struct ChunkReader {
-    chunks: mpsc::Receiver<Bytes>,
+/// Reads the bytes of consecutive chunks.
+struct ChunkReader<'a> {
+    chunks: &'a mut dyn Iterator<Item = Bytes>,
     rest: Bytes,
 }
 
-impl Read for ChunkReader {
+impl Read for ChunkReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
-            let Some(chunk) = self.chunks.blocking_recv() else { return Ok(0) };
+            let Some(chunk) = self.chunks.next() else { return Ok(0) };
             self.rest = chunk;
         }
         let count = self.rest.len().min(into.len());

@@ -51,6 +51,6 @@ impl StepManager {
     pub(super) async fn remove(&self, key: &TaskKey) {
         let dir = self.dir.join(key.to_string());
         // Most tasks have none.
-        let _ = tokio::fs::remove_dir_all(dir).await;
+        let _ = self.transfer.env.offload.run(move || std::fs::remove_dir_all(dir)).await;
     }
 }

@@ -14,6 +14,7 @@ use super::spool::{SpoolWriter, temporary_file};
 use super::transfer::{COPIES, DownloadRequest, FetchError, TransferClient, describe};
 use crate::agent::launch_spec::{LaunchSpec, StepInputs, TaskKey};
 use crate::agent::runtime::{Runtime, RuntimeError, TaskExit};
+use crate::env::Offload;
 use crate::model::job::TaskRuntime;
 use crate::model::name::AllocId;
 use crate::model::run::{StepArtifacts, StepAttempt};
@@ -36,12 +37,17 @@ pub(crate) struct Step {
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
+    offload: Offload,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+    offload.run(work).await.map_err(|error| error.to_string())?
 }
 
 impl Step {
+    pub(super) fn offload(&self) -> Offload {
+        self.transfer.env.offload
+    }
+
     pub(super) fn shared(&self) -> SharedDir {
         SharedDir(self.dir.join("shared"))
     }
@@ -70,7 +76,7 @@ impl Step {
 
     async fn prepare(&self) -> Result<(StepInputs, Option<String>), String> {
         let (shared, dir) = (self.shared(), self.dir.clone());
-        blocking(move || shared.create(&dir)).await?;
+        blocking(self.offload(), move || shared.create(&dir)).await?;
         let warning = self.restore_checkpoint().await?;
         let required = self.attempt.files.iter().map(|files| (files, true));
         let optional = self.attempt.optional_files.iter().map(|files| (files, false));
@@ -82,7 +88,7 @@ impl Step {
         }
         let files = (!inputs.is_empty()).then(|| self.dir.join("files"));
         if let Some(to) = files.clone() {
-            blocking(move || merge::merge(inputs, &to)).await?;
+            blocking(self.offload(), move || merge::merge(inputs, &to)).await?;
         }
         Ok((StepInputs { shared: self.shared().0, files }, warning))
     }
@@ -125,7 +131,7 @@ impl Step {
             let problem = match self.fetch_checkpoint(wanted, &unreachable).await {
                 Ok(()) => {
                     let shared = self.shared();
-                    blocking(move || shared.restore(&archive)).await?;
+                    blocking(self.offload(), move || shared.restore(&archive)).await?;
                     break;
                 }
                 Err(FetchError::Absent) => continue,
@@ -182,7 +188,7 @@ impl Step {
     ) -> TaskExit {
         if exit.code == 0 && self.attempt.outputs {
             let shared = self.shared();
-            match blocking(move || shared.outputs()).await {
+            match blocking(self.offload(), move || shared.outputs()).await {
                 Ok(outputs) => exit.outputs = outputs,
                 Err(why) => exit.unkept = why,
             }
@@ -218,8 +224,14 @@ impl Step {
         }
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
-        let collector =
-            ArtifactCollector { runtime, key: &self.key, handle, dir: &self.dir, cancel };
+        let collector = ArtifactCollector {
+            runtime,
+            key: &self.key,
+            handle,
+            dir: &self.dir,
+            offload: self.offload(),
+            cancel,
+        };
         let kept = async {
             let (spool, problem) = collector.collect(&self.attempt.artifacts).await?;
             self.transfer.upload(self.key.alloc, ARTIFACTS, &spool).await.map(|()| problem)
@@ -239,7 +251,7 @@ impl Step {
             let mut writer = SpoolWriter::create(&dir, cancel)?;
             shared.pack_checkpoint(&mut writer)?.then(|| writer.finish()).transpose()
         };
-        match blocking(pack).await? {
+        match blocking(self.offload(), pack).await? {
             Some(spool) => self.transfer.upload(self.key.alloc, CHECKPOINT, &spool).await,
             None => Ok(()),
         }

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -20,6 +19,7 @@ use super::spool::Spool;
 use crate::agent::measure::ranked;
 use crate::archive::checksum::ChecksumWriter;
 use crate::env::Env;
+use crate::env::file::ChunkedFile;
 use crate::limits::{FILE_CHUNK_BYTES, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
 use crate::net::MemberClient;
@@ -238,7 +238,7 @@ impl TransferClient {
         let mut client = self.connect(server).await?;
         let path = spool.file.path();
         let unreadable = |error| TransferError::Refused(format!("{}: {error}", path.display()));
-        let mut file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+        let mut file = ChunkedFile::open(self.env.offload, path).await.map_err(unreadable)?;
         let (pieces, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
         let stall = self.timeouts.stall;
         // Ends only with a failure: the server's response ends the upload.
@@ -251,11 +251,9 @@ impl TransferClient {
                     let sync = Duration::from_secs(spool.size / SYNC_RATE);
                     return within(stall + sync, std::future::pending()).await;
                 }
-                let mut data = vec![0; FILE_CHUNK_BYTES];
-                let read = file.read(&mut data).await.map_err(unreadable)?;
-                data.truncate(read);
-                let length = (read == 0).then_some(spool.size);
-                piece = v1::KeepPiece { data: data.into(), length, ..v1::KeepPiece::default() };
+                let data = file.read(FILE_CHUNK_BYTES).await.map_err(unreadable)?;
+                let length = data.is_empty().then_some(spool.size);
+                piece = v1::KeepPiece { data, length, ..v1::KeepPiece::default() };
             }
         };
         tokio::select! {
@@ -333,23 +331,18 @@ impl TransferClient {
         let expected = piece.header.take().unwrap_or_default().sha256;
         let unwritable =
             |error: io::Error| TransferError::Refused(format!("{}: {error}", to.display()));
-        let mut file = tokio::fs::File::create(to).await.map_err(unwritable)?;
+        let mut file = ChunkedFile::create(self.env.offload, to).await.map_err(unwritable)?;
         let mut hasher = ChecksumWriter::new(io::sink());
-        let received = async {
-            loop {
-                file.write_all(&piece.data).await.map_err(unwritable)?;
-                hasher.write_all(&piece.data).map_err(unwritable)?;
-                if let Some(length) = piece.length {
-                    return Ok::<_, TransferError>(length);
-                }
-                let next = within(self.timeouts.stall, rest.message()).await??;
-                piece = next.ok_or_else(incomplete)?;
+        let length = loop {
+            let hash = async { hasher.write_all(&piece.data) };
+            let (written, hashed) = tokio::join!(biased; file.write(piece.data.clone()), hash);
+            written.and(hashed).map_err(unwritable)?;
+            if let Some(length) = piece.length {
+                break length;
             }
+            piece = within(self.timeouts.stall, rest.message()).await??.ok_or_else(incomplete)?;
         };
-        let length = received.await;
-        // Also after a failure: a pending write would land in the next server's download.
-        file.flush().await.map_err(unwritable)?;
         let is_intact = expected.is_empty() || expected == hasher.checksum().0[..];
-        if length? == hasher.size() && is_intact { Ok(()) } else { Err(TransferError::Corrupt) }
+        if length == hasher.size() && is_intact { Ok(()) } else { Err(TransferError::Corrupt) }
     }
 }

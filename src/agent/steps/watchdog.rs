@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::mpsc;
 
-use super::step::{Step, blocking};
+use super::step::Step;
 use crate::agent::converge;
 use crate::agent::event::Event;
 use crate::agent::runtime::{LogQuery, Runtime};
@@ -63,7 +63,7 @@ impl Step {
             tokio::time::sleep(CHECKPOINT_INTERVAL).await;
             let shared = self.shared();
             let changed =
-                blocking(move || Ok(shared.last_modified("checkpoint"))).await.ok().flatten();
+                self.offload().run(move || shared.last_modified("checkpoint")).await.ok().flatten();
             if changed > kept {
                 match self.upload_checkpoint().await {
                     Ok(()) => kept = changed,
@@ -76,7 +76,8 @@ impl Step {
     /// When it last wrote a line, or touched its heartbeat.
     async fn last_activity(&self, runtime: &dyn Runtime, handle: &str) -> Option<Timestamp> {
         let shared = self.shared();
-        let touched = blocking(move || Ok(shared.last_modified("heartbeat"))).await.ok().flatten();
+        let touched =
+            self.offload().run(move || shared.last_modified("heartbeat")).await.ok().flatten();
         let (sink, mut lines) = mpsc::channel(4);
         let query = LogQuery { tail: Some(1), ..LogQuery::default() };
         let read = runtime.logs(&self.key, handle, query, sink);

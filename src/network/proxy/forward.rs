@@ -1,6 +1,6 @@
 //! Routes a request to its service, forwards it to a replica, and returns the response.
 
-use std::error::Error;
+use std::error::Error as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -22,6 +22,7 @@ use super::bodies::{RequestBody, RequestBodyError, ResponseBody, StreamGuard, Up
 use super::headers::{self, ClientOrigin};
 use super::replica::ConnReuse;
 use super::tcp;
+use crate::env::root_source;
 use crate::model::time::Millis;
 
 /// Replicas that a request is tried on, at most.
@@ -226,10 +227,7 @@ impl AttemptError {
         let unsent = error.take_message().map(Box::new);
         let error = error.into_error();
         // The outer errors only say that a request has failed.
-        let mut cause: &dyn Error = &error;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
-        }
+        let cause = root_source(&error);
         let io = cause.downcast_ref::<std::io::Error>();
         let fault = match io.map(std::io::Error::kind) {
             _ if error.source().is_some_and(|source| source.is::<RequestBodyError>()) => {

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::Url;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, copy, sink};
@@ -13,7 +12,9 @@ use tokio::net::{TcpStream, UdpSocket, UnixDatagram, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::AuditReceiver;
 use super::certificate::ClientCertificate;
+use crate::env::egress::Url;
 use crate::view::audit::AuditRow;
 
 /// How long a receiver may take to close its end.
@@ -26,6 +27,32 @@ const DATAGRAM_BYTES: usize = 60_000;
 const FACILITY: u8 = 13 * 8;
 const INFO: u8 = 6;
 const WARNING: u8 = 4;
+
+pub(super) struct SyslogReceiver {
+    url: Url,
+    tls: Arc<ClientConfig>,
+    certificate: Arc<ClientCertificate>,
+}
+
+impl SyslogReceiver {
+    pub(super) fn new(
+        url: Url,
+        mut tls: ClientConfig,
+        certificate: Arc<ClientCertificate>,
+    ) -> Self {
+        tls.alpn_protocols.clear();
+        Self { url, tls: Arc::new(tls), certificate }
+    }
+}
+
+impl AuditReceiver for SyslogReceiver {
+    const NAME: &'static str = "syslog";
+    const CONTROLLER: &'static str = "audit-syslog";
+
+    async fn send(&self, rows: &[String]) -> io::Result<()> {
+        send(&self.url, (&self.tls, &self.certificate), rows).await
+    }
+}
 
 fn message(line: &str, is_local: bool) -> String {
     let row: AuditRow = serde_json::from_str(line).unwrap_or_default();
@@ -43,7 +70,7 @@ fn datagram(message: &str) -> &[u8] {
     &message.as_bytes()[..message.floor_char_boundary(DATAGRAM_BYTES)]
 }
 
-pub(super) async fn send(
+async fn send(
     url: &Url,
     (tls, certificate): (&Arc<ClientConfig>, &ClientCertificate),
     rows: &[String],

@@ -32,7 +32,7 @@ pub struct ArtifactStore {
 impl ArtifactStore {
     /// Keeps files below the server's data directory, and repairs them.
     pub fn start(consensus: Consensus, data_dir: &Path, supervisor: &Supervisor) -> Self {
-        let store = LocalFileStore::new(data_dir.join("files"), consensus.env().clock.now());
+        let store = LocalFileStore::new(data_dir.join("files"), consensus.env());
         let this = Self { consensus, store: Arc::new(store) };
         supervisor.spawn(repair::ArtifactRepair(this.clone()));
         this

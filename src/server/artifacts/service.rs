@@ -96,7 +96,8 @@ impl v1::file_copies_server::FileCopies for ArtifactStore {
     ) -> Result<Response<v1::LocateReply>, Status> {
         let (files, store) = (request.into_inner().files, self.store.clone());
         let status = move |file| Ok(store.status(&FileId::from_message(&file)?));
-        let copies = blocking(move || files.into_iter().map(status).collect()).await?;
+        let copies =
+            blocking(self.store.offload, move || files.into_iter().map(status).collect()).await?;
         Ok(Response::new(v1::LocateReply { copies }))
     }
 

@@ -15,7 +15,8 @@ use tokio::sync::Notify;
 use tonic::{Code, Status};
 
 use crate::env::archive::checksum::ChecksumWriter;
-use crate::env::disk;
+use crate::env::disk::{self, SharedFileSystems};
+use crate::env::{Env, Offload};
 use crate::limits::KEPT_FILE_BYTES_MAX;
 use crate::model::access::Digest;
 use crate::model::name::AllocId;
@@ -99,6 +100,9 @@ pub(super) struct LocalCopy {
 #[derive(Debug)]
 pub(super) struct LocalFileStore {
     dir: PathBuf,
+    file_systems: SharedFileSystems,
+    /// Where its methods are to be called.
+    pub(super) offload: Offload,
     /// Starts the names of this process's partial files; all others are stale.
     partial_prefix: String,
     /// Held while a file and its checksum are opened or replaced.
@@ -110,10 +114,12 @@ pub(super) struct LocalFileStore {
 }
 
 impl LocalFileStore {
-    pub(super) fn new(dir: PathBuf, started_at: Timestamp) -> Self {
+    pub(super) fn new(dir: PathBuf, env: &Env) -> Self {
         Self {
             dir,
-            partial_prefix: format!("{}-", started_at.0),
+            file_systems: env.file_systems.clone(),
+            offload: env.offload,
+            partial_prefix: format!("{}-", env.clock.now().0),
             names: Mutex::default(),
             receiving: Notify::new(),
             damaged: Notify::new(),
@@ -187,8 +193,7 @@ impl LocalFileStore {
         let dir = self.dir.join(dir_of(&id.run));
         fs::create_dir_all(&dir).map_err(disk_error)?;
         self.receiving.notify_one();
-        let space = rustix::fs::statvfs(&dir).map_err(|error| disk_error(error.into()))?;
-        if space.f_bavail.saturating_mul(space.f_frsize) < RESERVED_BYTES {
+        if self.file_systems.available_bytes(&dir).map_err(disk_error)? < RESERVED_BYTES {
             return Err(disk_error(io::ErrorKind::StorageFull.into()));
         }
         let file = self.temporary(&dir).map_err(disk_error)?;
@@ -261,6 +266,8 @@ impl LocalFileStore {
                 tracing::debug!(%error, "can't remove the files of an expired run");
             }
         }
+        // Repairs must not depend on the order of a directory.
+        copies.sort_by(|left, right| left.id.cmp(&right.id));
         copies
     }
 
@@ -365,7 +372,7 @@ pub(super) mod tests {
     #[test]
     fn simultaneous_uploads_do_not_mix_and_the_newest_version_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path().to_owned(), Timestamp(1));
+        let store = LocalFileStore::new(dir.path().to_owned(), &Env::machine());
         let uploads = [(ARTIFACTS, 1, "a"), ("checkpoint", 2, "new"), ("checkpoint", 1, "old")];
         let mut partials = uploads.map(|(kind, ..)| store.create(&file_id(kind)).unwrap());
         for (partial, (.., text)) in partials.iter_mut().zip(uploads) {
@@ -384,7 +391,7 @@ pub(super) mod tests {
     fn a_file_with_another_checksum_never_gets_its_name() {
         let dir = tempfile::tempdir().unwrap();
         let (store, id) =
-            (LocalFileStore::new(dir.path().to_owned(), Timestamp(1)), file_id(ARTIFACTS));
+            (LocalFileStore::new(dir.path().to_owned(), &Env::machine()), file_id(ARTIFACTS));
         let header = v1::FileHeader { sha256: vec![0; 32].into(), ..Default::default() };
         let error = store.commit(&id, store.create(&id).unwrap(), &header).unwrap_err();
         assert_eq!(error.code(), Code::DataLoss);
@@ -395,7 +402,7 @@ pub(super) mod tests {
     fn a_sweep_removes_stale_partial_files_and_expired_runs() {
         let dir = tempfile::tempdir().unwrap();
         let (store, id) =
-            (LocalFileStore::new(dir.path().to_owned(), Timestamp(1)), file_id(ARTIFACTS));
+            (LocalFileStore::new(dir.path().to_owned(), &Env::machine()), file_id(ARTIFACTS));
         assert!(store.is_empty());
         put(&store, &id, b"abc", 1);
         let _in_flight = store.create(&id).unwrap();

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::store::{FileId, LocalFileStore, OpenFile, disk_error};
+use crate::env::Offload;
 use crate::env::archive::checksum::ChecksumWriter;
 use crate::env::archive::index::{self, Content};
 use crate::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACTS_LISTED_MAX, FILE_CHUNK_BYTES};
@@ -28,9 +29,10 @@ const CHUNKS_IN_FLIGHT: usize = 4;
 pub(super) type ChunkStream = BoxStream<'static, Result<v1::FilePiece, Status>>;
 
 pub(super) async fn blocking<T: Send + 'static>(
+    offload: Offload,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))?
+    offload.run(work).await.map_err(|error| Status::internal(error.to_string()))?
 }
 
 /// The next chunk of a file.
@@ -86,12 +88,13 @@ impl Download {
         id: &FileId,
     ) -> Result<(), Status> {
         let target = (store.clone(), id.clone());
-        let mut partial = blocking(move || target.0.create(&target.1)).await?;
+        let mut partial = blocking(store.offload, move || target.0.create(&target.1)).await?;
         while let Some(bytes) = self.data.try_next().await? {
-            partial = blocking(move || partial.write(&bytes).map(|()| partial)).await?;
+            partial =
+                blocking(store.offload, move || partial.write(&bytes).map(|()| partial)).await?;
         }
         let (store, id, header) = (store.clone(), id.clone(), self.header);
-        blocking(move || store.commit(&id, partial, &header)).await
+        blocking(store.offload, move || store.commit(&id, partial, &header)).await
     }
 }
 
@@ -117,7 +120,8 @@ type Sender = mpsc::Sender<Result<v1::FilePiece, Status>>;
 impl CopySource {
     pub(super) async fn open(store: &Arc<LocalFileStore>, id: &FileId) -> Result<Self, Status> {
         let (store, id) = (store.clone(), id.clone());
-        blocking(move || Ok(Self { copy: Arc::new(store.open(&id)?), store, id })).await
+        blocking(store.offload, move || Ok(Self { copy: Arc::new(store.open(&id)?), store, id }))
+            .await
     }
 
     /// The files and symbolic links in the archive.
@@ -143,7 +147,9 @@ impl CopySource {
 
     async fn index(&self, max: usize) -> Result<index::Index, Status> {
         let copy = self.copy.clone();
-        if let Ok(entries) = blocking(move || Ok(index::read(&copy.file, max))).await? {
+        if let Ok(entries) =
+            blocking(self.store.offload, move || Ok(index::read(&copy.file, max))).await?
+        {
             return Ok(entries);
         }
         // Only the checksum shows whether the copy has to be replaced.
@@ -198,7 +204,7 @@ impl CopySource {
         while hasher.size() < size {
             let copy = self.copy.clone();
             let data;
-            (hasher, data) = blocking(move || {
+            (hasher, data) = blocking(self.store.offload, move || {
                 let mut data =
                     vec![0; (size - hasher.size()).min(FILE_CHUNK_BYTES as u64) as usize];
                 copy.file.read_exact_at(&mut data, offset + hasher.size()).map_err(disk_error)?;
@@ -217,7 +223,7 @@ impl CopySource {
             return Ok(());
         }
         let Self { store, id, copy } = self.clone();
-        blocking(move || Err(store.mark_corrupt(&id, &copy))).await
+        blocking(self.store.offload, move || Err(store.mark_corrupt(&id, &copy))).await
     }
 }
 
@@ -235,7 +241,7 @@ mod tests {
     use super::super::store::ARTIFACTS;
     use super::super::store::tests::{file_id, put};
     use super::*;
-    use crate::model::time::Timestamp;
+    use crate::env::Env;
 
     async fn read(store: &Arc<LocalFileStore>, selection: ReadSelection) -> Result<Vec<u8>, Code> {
         let read = async {
@@ -249,7 +255,7 @@ mod tests {
     #[tokio::test]
     async fn a_corrupt_copy_is_never_served_and_one_without_a_checksum_is() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), Timestamp(1)));
+        let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), &Env::machine()));
         let (id, path) = (file_id(ARTIFACTS), dir.path().join("shop.release.12/a2.artifacts"));
         assert_eq!(read(&store, ReadSelection::Archive).await, Err(Code::NotFound));
         for corrupt in ["abd", "ab", "abcd"] {
@@ -272,7 +278,7 @@ mod tests {
     #[tokio::test]
     async fn an_incomplete_upload_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), Timestamp(1)));
+        let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), &Env::machine()));
         for length in [None, Some(3)] {
             let piece = v1::FilePiece { data: "ab".into(), length, header: None };
             let pieces = futures::stream::iter([Ok(piece)]).boxed();

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use reqwest::header::{ACCEPT, WWW_AUTHENTICATE};
-use reqwest::redirect::{Attempt, Policy};
-use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::auth::client::{self, Authorities, private_url};
 use crate::auth::oauth::OauthError;
-use crate::env::root_cause;
+use crate::env::egress::header::{ACCEPT, WWW_AUTHENTICATE};
+use crate::env::egress::{
+    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, SharedEgress, StatusCode,
+    Url,
+};
 use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_REDIRECTS_MAX};
 use crate::model::issuer::OidcProvider;
 
@@ -18,46 +19,35 @@ use crate::model::issuer::OidcProvider;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Follows a redirect unless it leaves TLS.
-fn redirect_policy(attempt: Attempt<'_>) -> reqwest::redirect::Action {
-    let had_tls = attempt.previous().iter().any(|url| url.scheme() == "https");
-    match private_url(attempt.url().as_str()) {
-        Err(why) => attempt.error(format!("redirect refused: {why}")),
-        Ok(url) if had_tls && url.scheme() != "https" => {
-            attempt.error("redirect refused: it leads from https:// to http://")
-        }
-        Ok(_) if attempt.previous().len() > ISSUER_REDIRECTS_MAX => {
-            attempt.error(format!("more than {ISSUER_REDIRECTS_MAX} redirects"))
-        }
-        Ok(_) => attempt.follow(),
+fn check_redirect(to: &Url, previous: &[Url]) -> Result<(), String> {
+    private_url(to.as_str()).map_err(|why| format!("redirect refused: {why}"))?;
+    if to.scheme() != "https" && previous.iter().any(|url| url.scheme() == "https") {
+        Err("redirect refused: it leads from https:// to http://".to_owned())
+    } else if previous.len() > ISSUER_REDIRECTS_MAX {
+        Err(format!("more than {ISSUER_REDIRECTS_MAX} redirects"))
+    } else {
+        Ok(())
     }
 }
 
-fn client(provider: &OidcProvider, redirects: Policy) -> Result<Client, String> {
+fn rules(provider: &OidcProvider, request: &EgressRequest) -> Result<EgressRules, String> {
     let own = provider.authorities.as_ref().map(|text| Authorities::parse(text.as_bytes()));
     let own = own.transpose().map_err(|error| error.to_string())?;
     let tls = client::config(own.as_ref()).map_err(|error| error.to_string())?;
-    let mut builder = Client::builder().redirect(redirects).timeout(TIMEOUT);
-    if !provider.url.starts_with("https:") {
-        builder = builder.no_proxy();
-    }
-    // Firewalls before some providers refuse requests without it.
-    let builder = builder.user_agent(concat!("orch/", env!("CARGO_PKG_VERSION")));
-    builder.tls_backend_preconfigured(tls).build().map_err(|error| error.to_string())
-}
-
-/// A GET, which follows redirects. Its header `Authorization` does not follow to another origin.
-pub(super) fn get(provider: &OidcProvider, url: &Url) -> Result<RequestBuilder, String> {
-    Ok(client(provider, Policy::custom(redirect_policy))?.get(url.clone()))
-}
-
-/// A POST, which follows no redirect: its body has secrets.
-pub(super) fn post(provider: &OidcProvider, url: &Url) -> Result<RequestBuilder, String> {
-    Ok(client(provider, Policy::none())?.post(url.clone()).header(ACCEPT, "application/json"))
+    let has_tls = provider.url.starts_with("https:");
+    Ok(EgressRules {
+        // A body has secrets.
+        redirects: if request.body.is_none() { Some(check_redirect) } else { None },
+        tls: Some(tls),
+        // Firewalls before some providers refuse requests without it.
+        sends_user_agent: true,
+        ..EgressRules::new(if has_tls { EgressRoute::SystemProxy } else { EgressRoute::Direct })
+    })
 }
 
 /// The cause of a failed request, with the remedy for a certificate that is refused.
-fn cause(error: &reqwest::Error) -> String {
-    let cause = root_cause(error);
+fn cause(error: &EgressError) -> String {
+    let cause = error.to_string();
     let has = |words: &[&str]| words.iter().any(|word| cause.contains(word));
     if has(&["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"]) {
         "its certificate is not trusted; set --ca to a file with the certificate of its authority, \
@@ -82,19 +72,17 @@ pub(super) struct ProviderResponse {
 impl ProviderResponse {
     /// Sends a request, and reads at most `max` bytes.
     pub(super) async fn fetch(
-        url: &Url,
-        request: RequestBuilder,
+        egress: &SharedEgress,
+        provider: &OidcProvider,
+        mut request: EgressRequest,
         max: usize,
     ) -> Result<Self, String> {
-        let failed = |error: reqwest::Error| format!("{url}: {}", cause(&error));
-        let mut response = request.send().await.map_err(failed)?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(failed)? {
-            body.extend_from_slice(&chunk);
-            if body.len() > max {
-                return Err(format!("{url}: the answer has more than {max} bytes"));
-            }
-        }
+        let client = EgressClient::new(egress, rules(provider, &request)?);
+        request.timeout.get_or_insert(TIMEOUT);
+        let url = request.url.clone();
+        let failed = |error: EgressError| format!("{url}: {}", cause(&error));
+        let mut response = client.send(request).await.map_err(failed)?;
+        let body = response.body(max).await.map_err(failed)?;
         let json = serde_json::from_slice(&body).unwrap_or_default();
         let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|one| one.to_str().ok());
         let error = OauthError::read(&json).or_else(|| OauthError::from_challenge(challenge?));
@@ -112,12 +100,15 @@ impl ProviderResponse {
 
 /// Reads a public document; `what` names it.
 pub(super) async fn document<T: DeserializeOwned>(
+    egress: &SharedEgress,
     provider: &OidcProvider,
     url: &Url,
     what: &str,
 ) -> Result<T, String> {
-    let request = get(provider, url)?.header(ACCEPT, "application/json, application/jwk-set+json");
-    let answer = ProviderResponse::fetch(url, request, ISSUER_ANSWER_BYTES_MAX).await?;
+    let request =
+        EgressRequest::get(url).header(ACCEPT, "application/json, application/jwk-set+json");
+    let answer =
+        ProviderResponse::fetch(egress, provider, request, ISSUER_ANSWER_BYTES_MAX).await?;
     if let Some(failure) = answer.failure() {
         return Err(format!("{url}: {failure}"));
     }

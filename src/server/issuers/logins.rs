@@ -13,17 +13,17 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use reqwest::header::{ACCEPT, CONTENT_TYPE};
-use reqwest::{StatusCode, Url};
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::http::{ProviderResponse, get, post};
+use super::http::ProviderResponse;
 use super::{CachedProvider, Issuers, ProviderMetadata, endpoint};
 use crate::auth::claims::Claims;
 use crate::auth::jwt::Jwt;
 use crate::auth::oauth::{DeviceCodes, OauthError};
 use crate::auth::secret::digest;
+use crate::env::egress::header::ACCEPT;
+use crate::env::egress::{EgressRequest, StatusCode, Url};
 use crate::limits::ISSUER_CLAIMS_BYTES_MAX;
 use crate::model::issuer::OidcProvider;
 
@@ -207,22 +207,28 @@ impl OidcClient<'_> {
         Ok(found.map_err(LoginError::Unreachable)?.0)
     }
 
+    async fn fetch(&self, request: EgressRequest) -> Result<ProviderResponse, String> {
+        let egress = &self.issuers.egress;
+        ProviderResponse::fetch(egress, self.provider, request, ISSUER_CLAIMS_BYTES_MAX).await
+    }
+
     async fn post(
         &self,
         url: &Url,
         pairs: &[(&str, &str)],
         auth: ClientAuth,
     ) -> Result<ProviderResponse, String> {
-        let (mut request, mut pairs, id) = (post(self.provider, url)?, pairs.to_vec(), self.id());
+        let mut request = EgressRequest::post(url).header(ACCEPT, "application/json");
+        let (mut pairs, id) = (pairs.to_vec(), self.id());
         let mut hidden: Vec<_> = self.secret.into_iter().collect();
         let codes = pairs.iter().filter(|(key, _)| ["code", "device_code"].contains(key));
         hidden.extend(codes.map(|(_, code)| *code));
         match (self.secret, auth) {
             (Some(secret), ClientAuth::Basic) => {
-                request = request.basic_auth(encoded(id, url), Some(encoded(secret, url)));
+                request = request.basic_auth(&encoded(id, url), &encoded(secret, url));
             }
             (Some(secret), ClientAuth::BasicUnencoded) => {
-                request = request.basic_auth(id, Some(secret));
+                request = request.basic_auth(id, secret);
             }
             (secret, _) => {
                 pairs.retain(|(key, _)| *key != "client_id");
@@ -230,9 +236,8 @@ impl OidcClient<'_> {
                 pairs.extend(secret.map(|secret| ("client_secret", secret)));
             }
         }
-        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let request = request.body(form(&pairs, url));
-        let mut answer = ProviderResponse::fetch(url, request, ISSUER_CLAIMS_BYTES_MAX).await?;
+        let request = request.body("application/x-www-form-urlencoded", form(&pairs, url));
+        let mut answer = self.fetch(request).await?;
         if let Some(error) = &mut answer.error {
             for secret in hidden {
                 error.redact(secret);
@@ -381,9 +386,9 @@ impl OidcClient<'_> {
         let Some(url) = &published.discovery.userinfo_endpoint else { return Ok(None) };
         let url = super::private_url(url)?;
         let token = tokens.access.as_ref().ok_or("the provider sent no access token")?;
-        let request = get(self.provider, &url)?.bearer_auth(token).timeout(USER_INFO_TIMEOUT);
+        let request = EgressRequest::get(url).bearer_auth(token).timeout(USER_INFO_TIMEOUT);
         let request = request.header(ACCEPT, "application/json, application/jwt");
-        let mut answer = ProviderResponse::fetch(&url, request, ISSUER_CLAIMS_BYTES_MAX).await?;
+        let mut answer = self.fetch(request).await?;
         answer.error.iter_mut().for_each(|error| error.redact(token));
         if let Some(failure) = answer.failure() {
             return Err(failure);

@@ -2,6 +2,8 @@
 //! The leader does it, once for the cluster: all proxies share them, and any proxy answers the
 //! authority's challenges.
 
+mod transport;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use instant_acme::{
     NewOrder, OrderStatus, RetryPolicy,
 };
 
+use self::transport::AcmeTransport;
 use crate::auth::signer::Signer;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
@@ -193,11 +196,10 @@ impl AcmeClient {
 
     /// The cluster's account at the authority; a new one if it has none.
     async fn account(&self) -> Result<Account, OrderError> {
-        let builder = match &self.config.roots {
-            Some(path) => Account::builder_with_root(path),
-            None => Account::builder(),
-        };
-        let builder = builder?;
+        let transport =
+            AcmeTransport::new(&self.consensus.env().egress, self.config.roots.as_deref());
+        let builder =
+            Account::builder_with_http(Box::new(transport.map_err(instant_acme::Error::Other)?));
         let view = self.consensus.views().borrow().clone();
         if let Some(known) = view.state.certificates().account(&self.config.directory) {
             let opened = self.signer.open_account(&known.sealed).map_err(unavailable)?;

@@ -1,26 +1,25 @@
 //! Calls the webhook of a workflow when one of its runs has failed. The leader does it, and records
 //! the result in the run's ledger, so that a later leader does not repeat the call.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use tokio::task::JoinSet;
 
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::env::egress::{self, FORBIDDEN, Loopback, is_forbidden};
+use crate::env::egress::{
+    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback,
+};
 use crate::env::retry::Backoff;
-use crate::env::root_cause;
+use crate::model::run::RunId;
 use crate::model::secret::SecretId;
 use crate::model::workflow::WebhookTarget;
+use crate::outbox::{self, Outbox};
 use crate::secrets::vault::Vault;
 use crate::state::runs::{Run, RunChange};
-use crate::state::{Command, Request};
+use crate::state::{Command, State};
 use crate::view::reason::Render;
 
-/// Concurrent calls, so that an unresponsive webhook does not delay the others.
-const CONCURRENCY: usize = 32;
 /// Timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attempts to call a webhook that does not answer.
@@ -37,62 +36,46 @@ impl Controller for Webhooks {
     const SCOPE: Scope = Scope::Leader;
 
     async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let vault = &self.0;
-        let consensus = vault.consensus();
-        let mut event_views = consensus.event_views();
-        // Made when they are needed: most clusters never do.
-        let mut clients = BTreeMap::new();
-        let (mut calls, mut calling) = (JoinSet::new(), BTreeSet::new());
-        loop {
-            event_views.mark_unchanged();
-            let free = CONCURRENCY.saturating_sub(calls.len());
-            let is_separated = consensus.views().borrow().state.ownership().is_active();
-            let next: Vec<Arc<Run>> = {
-                let views = consensus.views();
-                let view = views.borrow();
-                let pending =
-                    view.state.runs().unnotified().filter(|run| !calling.contains(&run.id));
-                pending.take(free).cloned().collect()
-            };
-            for run in next {
-                calling.insert(run.id.clone());
-                let is_local =
-                    run.workflow.on_failure.as_ref().is_some_and(WebhookTarget::is_local);
-                let loopback =
-                    if is_separated && !is_local { Loopback::Refused } else { Loopback::Allowed };
-                let client = clients
-                    .entry(loopback)
-                    .or_insert_with(|| egress::client(loopback).build())
-                    .as_ref();
-                let vault = vault.clone();
-                let client = client.cloned().map_err(ToString::to_string);
-                calls.spawn(async move {
-                    let text = match (client, address(&vault, &run).await) {
-                        (Err(error), _) => format!("no program can be told: {error}"),
-                        (_, Err(why)) => format!("not told: {why}"),
-                        (_, Ok(url)) if is_forbidden(&url, loopback) => {
-                            format!("not told: {FORBIDDEN}")
-                        }
-                        (Ok(client), Ok(url)) => deliver(&client, &url, &run).await,
-                    };
-                    (run.id.clone(), text)
-                });
-            }
-            tokio::select! {
-                Some(done) = calls.join_next() => {
-                    let (run, text) = done?;
-                    tracing::info!(%run, "told of its failure: {text}");
-                    let change = RunChange::Told { run: run.clone(), text };
-                    let command = Command::ChangeRuns(Box::new(change));
-                    if let Err(error) = consensus.propose(Request::from(command)).await {
-                        context.failed(format_args!("can't record the call for {run}: {error}"));
-                        tokio::time::sleep(RETRY_DELAY).await;
-                    }
-                    calling.remove(&run);
-                }
-                changed = event_views.changed() => if changed.is_err() { return Ok(()) },
-            }
-        }
+        let consensus = self.0.consensus();
+        let [local, remote] = [Loopback::Allowed, Loopback::Refused].map(|loopback| {
+            let rules = EgressRules::new(EgressRoute::Restricted(loopback));
+            EgressClient::new(&consensus.env().egress, rules)
+        });
+        outbox::run(&WebhookCalls { vault: self.0.clone(), local, remote }, consensus, context)
+            .await
+    }
+}
+
+struct WebhookCalls {
+    vault: Vault,
+    /// Also reaches the loopback interface.
+    local: EgressClient,
+    remote: EgressClient,
+}
+
+impl Outbox for WebhookCalls {
+    const CONCURRENCY: usize = 32;
+    type Key = RunId;
+    type Input = Arc<Run>;
+
+    fn pending(state: &State) -> impl Iterator<Item = (&RunId, Arc<Run>)> {
+        state.runs().unnotified().map(|run| (&run.id, run.clone()))
+    }
+
+    fn subject(id: &RunId) -> String {
+        id.to_string()
+    }
+
+    async fn call(&self, id: &RunId, run: Arc<Run>) -> Command {
+        let is_separated = self.vault.consensus().views().borrow().state.ownership().is_active();
+        let is_local = run.workflow.on_failure.as_ref().is_some_and(WebhookTarget::is_local);
+        let client = if is_separated && !is_local { &self.remote } else { &self.local };
+        let text = match address(&self.vault, &run).await {
+            Ok(url) => deliver(client, &url, &run).await,
+            Err(why) => format!("not told: {why}"),
+        };
+        tracing::info!(run = %id, "told of its failure: {text}");
+        Command::ChangeRuns(Box::new(RunChange::Told { run: id.clone(), text }))
     }
 }
 
@@ -111,7 +94,7 @@ async fn address(vault: &Vault, run: &Run) -> Result<String, String> {
 }
 
 /// Calls the webhook of a run; returns a description of the result.
-async fn deliver(client: &reqwest::Client, url: &str, run: &Run) -> String {
+async fn deliver(client: &EgressClient, url: &str, run: &Run) -> String {
     let id = &run.id;
     let text = format!("{id} failed: {}", run.reason.sentence());
     let body = json!({
@@ -123,15 +106,17 @@ async fn deliver(client: &reqwest::Client, url: &str, run: &Run) -> String {
     let mut last = String::new();
     let mut backoff = Backoff::new(RETRY_DELAY, Duration::MAX);
     for _ in 0..ATTEMPTS {
-        let request = client.post(url).header("content-type", "application/json");
-        match request.timeout(REQUEST_TIMEOUT).body(body.to_string()).send().await {
+        let request = EgressRequest::post(url).body("application/json", body.to_string());
+        match client.send(request.timeout(REQUEST_TIMEOUT)).await {
             Ok(answer) => {
                 last = format!("the webhook answered {}", answer.status().as_u16());
                 if answer.status().is_success() {
                     return last;
                 }
             }
-            Err(error) => last = root_cause(&error.without_url()),
+            Err(EgressError::Setup(why)) => return format!("no program can be told: {why}"),
+            Err(error @ EgressError::Forbidden) => return format!("not told: {error}"),
+            Err(error) => last = error.to_string(),
         }
         backoff.wait().await;
     }

@@ -1,0 +1,77 @@
+//! Sends requests over the machine's network.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use reqwest::Client;
+use reqwest::redirect::Policy;
+
+use super::addresses::EgressResolver;
+use super::message::Authorization;
+use super::{
+    Egress, EgressClient, EgressError, EgressRequest, EgressResponse, EgressRoute, EgressRules,
+};
+use crate::root_cause;
+
+#[derive(Debug)]
+pub(crate) struct OsEgress;
+
+impl Egress for OsEgress {
+    fn send<'a>(
+        &'a self,
+        client: &'a EgressClient,
+        request: EgressRequest,
+    ) -> BoxFuture<'a, Result<EgressResponse, EgressError>> {
+        Box::pin(async move {
+            let pool = client.pool.get_or_init(|| connection_pool(&client.rules)).clone()?;
+            let builder = pool.request(request.method, request.url).headers(request.headers);
+            let builder = match request.authorization {
+                Some(Authorization::Basic { user, password }) => {
+                    builder.basic_auth(user, Some(password))
+                }
+                Some(Authorization::Bearer(token)) => builder.bearer_auth(token),
+                None => builder,
+            };
+            let mut built = builder.build()?;
+            *built.body_mut() = request.body.map(Into::into);
+            *built.timeout_mut() = request.timeout;
+            Ok(EgressResponse::new(pool.execute(built).await?))
+        })
+    }
+}
+
+fn connection_pool(rules: &EgressRules) -> Result<Client, EgressError> {
+    // A referer would show the URL to another server.
+    let builder = Client::builder().redirect(redirect_policy(rules)).referer(false);
+    let mut builder = match rules.route {
+        EgressRoute::Restricted(loopback) => {
+            builder.no_proxy().dns_resolver(Arc::new(EgressResolver(loopback)))
+        }
+        EgressRoute::Direct => builder.no_proxy(),
+        EgressRoute::SystemProxy => builder,
+    };
+    if let Some(tls) = rules.tls.clone() {
+        builder = builder.tls_backend_preconfigured(tls);
+    }
+    if rules.sends_user_agent {
+        builder = builder.user_agent(concat!("orch/", env!("CARGO_PKG_VERSION")));
+    }
+    if let Some(timeout) = rules.connect_timeout {
+        builder = builder.connect_timeout(timeout);
+    }
+    if let Some(timeout) = rules.read_timeout {
+        builder = builder.read_timeout(timeout);
+    }
+    builder.build().map_err(|error| EgressError::Setup(root_cause(&error)))
+}
+
+fn redirect_policy(rules: &EgressRules) -> Policy {
+    let (Some(check), route) = (rules.redirects, rules.route) else { return Policy::none() };
+    Policy::custom(move |attempt| {
+        let allowed = route.check(attempt.url().as_str()).map_err(|error| error.to_string());
+        match allowed.and_then(|()| check(attempt.url(), attempt.previous())) {
+            Ok(()) => attempt.follow(),
+            Err(why) => attempt.error(why),
+        }
+    })
+}
