@@ -20,16 +20,16 @@ use super::launch_spec::{TaskKey, TaskOwner};
 use super::link::{self, ToLink};
 use super::local_time::LocalTime;
 use super::log_store::TaskLogStore;
-use super::measure::MeasurementLoop;
-use super::meter::UsageMeter;
+use super::measurements::MeasurementLoop;
+use super::runs::StepManager;
 use super::runtime::{ListedTask, Runtime, RuntimeError, TaskCondition};
 use super::runtime_monitor::RuntimeMonitor;
 use super::runtimes::Runtimes;
 use super::sandbox::Sandboxes;
 use super::secrets::SecretManager;
 use super::service_dns::ServiceDns;
-use super::steps::StepManager;
 use super::store::AgentStore;
+use super::usage::UsageMeter;
 use super::{facts, recovery, service_dns};
 use crate::env::{Env, Offload};
 use crate::limits::{AGENT_QUEUE_MAX, AGENT_STARTS_AT_ONCE};
@@ -49,7 +49,7 @@ mod reload;
 mod saves;
 mod secrets;
 mod starts;
-mod steps;
+mod runs;
 
 /// Interval of full listings, which find changes that no notice reported.
 const LIST_INTERVAL: Duration = Duration::from_secs(30);

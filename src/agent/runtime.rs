@@ -14,7 +14,7 @@ use super::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use super::log_fields::field_matches;
 use super::log_files::LogFiles;
 use super::log_scan::LogSearch;
-use super::meter::UsageSample;
+use super::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
 use crate::model::image::Image;

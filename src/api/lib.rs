@@ -50,7 +50,7 @@ mod forward;
 mod from_state;
 mod gauges;
 mod guard;
-mod history;
+mod measurements;
 mod images;
 mod jobs;
 mod revocation;
@@ -108,7 +108,7 @@ const RESOURCES: &[permissions::Resources] = &[
         files::ROUTES,
         forward::ROUTES,
     ],
-    history::RESOURCES,
+    measurements::RESOURCES,
     &[jobs::ROUTES],
     live::RESOURCES,
     logs::RESOURCES,

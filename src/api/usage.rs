@@ -8,7 +8,7 @@ use super::extract::Params;
 use super::from_state::allocation::state_name;
 use super::from_state::node;
 use super::guard::{Caller, ProjectScope};
-use super::history;
+use super::measurements;
 use super::permissions::{Route, route};
 use super::view::problem::ProblemDetails;
 use super::view::query::UsageQuery;
@@ -44,7 +44,7 @@ pub(super) async fn read_usage(
     }
     let sees_nodes = caller.may(Permission::new(Verb::Read, Kind::Node), None);
     if query.at.is_some() || query.since.is_some() {
-        let reply = history::usage::read(&context, &query, (of, job), sees_nodes).await?;
+        let reply = measurements::usage::read(&context, &query, (of, job), sees_nodes).await?;
         return Ok(Indexed(view.applied_index, reply));
     }
     let usage = context.agents.usage(None).await.ok_or_else(|| {

@@ -14,7 +14,7 @@ use super::output::{self, Format};
 use super::{bench, completion, help, since, target, version};
 use crate::access::{
     audit, authority, contexts, issuer, login, permission, policy, project, role, secret, token,
-    var,
+    variable,
 };
 use crate::cluster::{
     certificate, dev, node, proxy, rebalance, server, settings, setup, snapshot, start,
@@ -179,7 +179,7 @@ enum Command {
     /// Save, inspect or restore the cluster's state
     Snapshot(snapshot::SnapshotArgs),
     /// Manage variables: configuration of the cluster, a project or a job
-    Var(var::VarArgs),
+    Var(variable::VarArgs),
     /// Manage secrets: values that only the tasks which take them see
     Secret(secret::SecretArgs),
     /// List, save, restore and remove volumes
@@ -361,7 +361,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Graph(args) => graph::run(args, &context).await,
         Command::Audit(args) => audit::run(args, &context).await,
         Command::Snapshot(args) => snapshot::run(args, &context, backends).await,
-        Command::Var(args) => var::run(args, &context).await,
+        Command::Var(args) => variable::run(args, &context).await,
         Command::Project(args) => project::run(*args, &context).await,
         Command::Policy(args) => policy::run(args, &context).await,
         Command::Token(args) => token::run(args, &context).await,

@@ -21,7 +21,7 @@ mod audit;
 mod audit_export;
 mod error;
 mod expiries;
-mod metrics_store;
+mod measurements;
 mod parts;
 mod process;
 mod proxy;

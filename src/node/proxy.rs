@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::error::NodeError;
 use super::security;
-use crate::agent::measure::{MeasurementQueue, next_point};
+use crate::agent::measurements::{MeasurementQueue, next_point};
 use crate::config::ProxyPart;
 use crate::env::Env;
 use crate::limits::PROXY_REPORT_MS;

@@ -15,7 +15,7 @@ use super::audit::AuditLayer;
 use super::audit_export::AuditExports;
 use super::error::NodeError;
 use super::security::ServerSecurity;
-use super::{expiries, metrics_store};
+use super::{expiries, measurements};
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
 use crate::auth::keys::KeyStore;
@@ -160,7 +160,7 @@ impl Server {
             .start(&supervisor)
             .map_err(NodeError::Audit)?;
         let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
-        let store = metrics_store::open(&data_dir, part.history_size, &clock).await;
+        let store = measurements::open(&data_dir, part.history_size, &clock).await;
         let (history, measurements) =
             server::MetricsStore::start(consensus.clone(), store, metrics.clone(), &supervisor);
         let (fatal, trust_ended) = watch::channel(None);

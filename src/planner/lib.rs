@@ -26,7 +26,7 @@ pub mod scheduler;
 mod service;
 mod replacements;
 mod system;
-mod workflow;
+mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@ use super::replicas::was_stopped_for_update;
 use super::scheduler::{Fleet, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes};
 use super::{
     Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, replicas,
-    workflow,
+    runs,
 };
 use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::allocation::{Desired, StopReason};
@@ -123,7 +123,7 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
         pass.plan.only_nodes = true;
         return pass.plan;
     }
-    workflow::plan_timers(&mut pass);
+    runs::plan_timers(&mut pass);
     let jobs = pass.jobs(scope);
     let at_rest = scope.all.then(|| is_idle(state));
     for (id, job) in jobs.iter().filter(|(id, job)| !at_rest.as_ref().is_some_and(|is| is(id, job)))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::scheduler::refusal_when_empty;
-use super::{Pass, batch, service, system, workflow};
+use super::{Pass, batch, runs, service, system};
 use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
@@ -30,7 +30,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
         JobKind::System => system::plan(pass, id, job),
         JobKind::Service { .. } => service::plan(pass, id, job),
         JobKind::Batch { .. } => batch::plan(pass, id, job),
-        JobKind::Workflow => workflow::plan(pass, id, job),
+        JobKind::Workflow => runs::plan(pass, id, job),
     }
 }
 

@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 
 use super::backlog::Remainder;
 use super::dependencies::NeededBy;
-use super::exposed::RouteOwners;
+use super::expose::RouteOwners;
 use super::parts::RequestParts;
 use super::projects::ProjectTable;
 use super::replies::StoredReply;

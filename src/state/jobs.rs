@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
-use super::exposed::route_count;
+use super::expose::route_count;
 use super::images::ImagePins;
 use super::ownership::SeparationExceptions;
 use super::projects::SpecOrigin;

@@ -23,7 +23,7 @@ pub mod dependencies;
 mod deployments;
 mod endpoints;
 pub mod event;
-mod exposed;
+mod expose;
 mod fields;
 pub mod format;
 pub mod images;

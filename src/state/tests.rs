@@ -2,7 +2,7 @@
 
 mod access;
 mod bounds;
-mod exposed;
+mod expose;
 mod format_2;
 mod golden;
 mod marathon;

@@ -58,7 +58,7 @@ const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("bollard", &["agent/docker"], "one place names the Docker client"),
     (
         "prometheus",
-        &["env/observe/metrics", "api/history", "api/router.rs"],
+        &["env/observe/metrics", "api/measurements", "api/router.rs"],
         "every metric is declared in one file",
     ),
     ("SystemTime::now", &["env/clock.rs"], "one file reads the clock"),

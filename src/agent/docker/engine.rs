@@ -23,11 +23,11 @@ use super::pulled::PulledImages;
 use super::{adopt, create, exec, files, images, logs, registry, usage};
 use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
-use crate::agent::meter::UsageSample;
 use crate::agent::runtime::{
     ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
     RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit, tail_text,
 };
+use crate::agent::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::model::agent::Config;
 use crate::model::image::Image;

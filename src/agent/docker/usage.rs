@@ -10,8 +10,8 @@ use futures::StreamExt as _;
 use super::cgroups;
 use super::client::Client as Engine;
 use crate::agent::launch_spec::TaskKey;
-use crate::agent::meter::UsageSample;
 use crate::agent::runtime::RuntimeError;
+use crate::agent::usage::UsageSample;
 
 /// Maximum number of concurrent requests for usage to the engine.
 const STATS_CONCURRENCY: usize = 4;

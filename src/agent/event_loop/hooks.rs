@@ -11,8 +11,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
 use super::refresh::FileRefresh;
+use super::runs::StepWatchdog;
 use super::secrets::SecretRenewal;
-use super::steps::StepWatchdog;
 use crate::agent::converge::Alloc;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::Runtime;

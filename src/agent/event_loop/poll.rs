@@ -10,7 +10,7 @@ use super::{Event, EventLoop};
 use crate::agent::converge;
 use crate::agent::launch_spec::{TaskKey, published_ports};
 use crate::agent::log_store::LogMeta;
-use crate::agent::measure::MeasureTarget;
+use crate::agent::measurements::MeasureTarget;
 use crate::agent::runtime::ListedTask;
 use crate::agent::view::TaskView;
 use crate::model::name::{AllocId, TaskName};

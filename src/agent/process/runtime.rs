@@ -29,12 +29,12 @@ use crate::agent::config_files;
 use crate::agent::host_ports;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
-use crate::agent::meter::UsageSample;
 use crate::agent::runtime::{
     ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
     RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit, tail_text,
 };
 use crate::agent::sandbox::{self, SandboxPaths};
+use crate::agent::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::limits::{AGENT_QUEUE_MAX, COMMAND_WORDS_MAX, FILE_CHUNK_BYTES, SESSION_QUEUE_MAX};
 use crate::model::fetch::MESOS_SANDBOX_VARIABLE;

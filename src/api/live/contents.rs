@@ -13,7 +13,7 @@ use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::from_state::{allocation, deployment, endpoint, job, node, project};
 use crate::api::guard::{Caller, ProjectScope};
-use crate::api::{history, servers, zk};
+use crate::api::{measurements, servers, zk};
 use crate::consensus::View;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Desired};
@@ -146,7 +146,7 @@ impl ViewInputs {
         }
         if key.kind == ViewKind::Map {
             // Without history, the map has no lines.
-            let lines = history::map::connections_now(context, key.projects.clone()).await;
+            let lines = measurements::map::connections_now(context, key.projects.clone()).await;
             self.connections = lines.unwrap_or_default();
         }
     }

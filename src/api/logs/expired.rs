@@ -7,7 +7,7 @@ use super::merge::ReplicaLogSource;
 use super::selector::LogSelector;
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::history::reader::report;
+use crate::api::measurements::reader::report;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::SessionRequest;

@@ -12,4 +12,4 @@ pub(crate) mod project;
 pub(crate) mod role;
 pub(crate) mod secret;
 pub(crate) mod token;
-pub(crate) mod var;
+pub(crate) mod variable;

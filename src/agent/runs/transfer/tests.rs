@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response};
 
 use super::*;
-use crate::agent::steps::spool::SpoolWriter;
+use crate::agent::runs::spool::SpoolWriter;
 use crate::rpc::v1::files_server::{Files, FilesServer};
 
 #[derive(Debug, Clone, Copy)]

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use super::spool::Spool;
-use crate::agent::measure::ranked;
+use crate::agent::measurements::ranked;
 use crate::archive::checksum::ChecksumWriter;
 use crate::env::Env;
 use crate::env::file::ChunkedFile;

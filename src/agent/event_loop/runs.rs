@@ -7,8 +7,8 @@ use super::EventLoop;
 use super::hooks::{RunningTask, TaskHook};
 use crate::agent::converge::Alloc;
 use crate::agent::launch_spec::TaskKey;
+use crate::agent::runs::Step;
 use crate::agent::runtime::{Runtime, TaskExit};
-use crate::agent::steps::Step;
 use crate::model::job::TaskSpec;
 
 /// The work to do when an inspection finds that a step has exited.

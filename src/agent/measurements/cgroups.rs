@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::series::SampleGroup;
 use crate::agent::cgroup;
-use crate::agent::meter::UsageSample;
+use crate::agent::usage::UsageSample;
 
 /// The kernel represents "no limit" by a number larger than any host's memory.
 const NO_LIMIT: f64 = (1_u64 << 60) as f64;

@@ -217,7 +217,7 @@ pub(super) fn devices(text: &str) -> impl Iterator<Item = (&str, Vec<f64>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::measure::series::names::MEASURED;
+    use crate::agent::measurements::series::names::MEASURED;
 
     #[test]
     fn this_host_is_measured_under_known_names() {
