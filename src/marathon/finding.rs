@@ -3,8 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 /// Severity of a finding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum Weight {
     /// Converted to another form.
     Adapted,
@@ -19,12 +22,7 @@ pub enum Weight {
 impl Weight {
     /// The name shown to users.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Adapted => "adapted",
-            Self::Lost => "lost",
-            Self::Essential => "essential",
-            Self::Blocked => "blocked",
-        }
+        self.into()
     }
 }
 

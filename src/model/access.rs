@@ -60,6 +60,9 @@ macro_rules! words {
             /// All values, in the order of documentation.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
+            /// All values with their words.
+            pub const NAMES: &'static [(&'static str, Self)] = &[$(($word, Self::$variant),)*];
+
             /// The word in flags, JSON and messages.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }

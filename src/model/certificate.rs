@@ -43,8 +43,9 @@ impl std::fmt::Debug for RawBytes {
 }
 
 /// Where a certificate comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum CertificateOrigin {
     /// Uploaded by an operator.
     Given,
@@ -55,10 +56,7 @@ pub enum CertificateOrigin {
 impl CertificateOrigin {
     /// The origin in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Given => "given",
-            Self::Acme => "acme",
-        }
+        self.into()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Jobs that have to be ready before another one starts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +24,20 @@ pub struct Dependency {
 }
 
 /// The state that a job has to reach before its dependents start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    Default,
+    strum::IntoStaticStr,
+    strum::Display,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum DependencyCondition {
     /// One of its replicas runs.
     #[default]
@@ -40,17 +51,7 @@ pub enum DependencyCondition {
 impl DependencyCondition {
     /// The condition in job files.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Started => "started",
-            Self::Healthy => "healthy",
-            Self::Completed => "completed",
-        }
-    }
-}
-
-impl fmt::Display for DependencyCondition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
+        self.into()
     }
 }
 

@@ -77,8 +77,9 @@ impl Deployment {
 }
 
 /// The status of a deployment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum DeploymentStatus {
     /// In progress, or waiting for its promotion.
     Running,
@@ -95,12 +96,6 @@ pub enum DeploymentStatus {
 impl DeploymentStatus {
     /// The status in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Paused => "paused",
-            Self::Successful => "successful",
-            Self::Failed => "failed",
-            Self::Superseded => "superseded",
-        }
+        self.into()
     }
 }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::access::{UnknownValueError, words};
 use super::name::GroupName;
 use super::time::Millis;
 use crate::limits::{EXPOSED_PATH_BYTES_MAX, HOST_NAME_BYTES_MAX, SERVICE_PORTS};
@@ -167,27 +168,10 @@ impl fmt::Display for RouteKey {
     }
 }
 
-macro_rules! words {
-    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
-        pub enum $name { $($(#[$variant_doc])* #[serde(rename = $word)] $variant,)* }
-
-        impl $name {
-            /// All values with their words in job files.
-            pub const NAMES: &'static [(&'static str, Self)] = &[$(($word, Self::$variant),)*];
-
-            /// The word in job files.
-            pub fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $word,)* }
-            }
-        }
-    };
-}
-
 words! {
     /// What a proxy passes on.
-    Mode {
+    #[derive(Default)]
+    Mode, "mode" {
         /// Connections, as they are.
         #[default]
         Tcp = "tcp",
@@ -198,7 +182,8 @@ words! {
 
 words! {
     /// Which replica gets a request or a connection.
-    Balance {
+    #[derive(Default)]
+    Balance, "balance" {
         /// Each in turn.
         #[default]
         RoundRobin = "round-robin",

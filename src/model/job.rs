@@ -354,8 +354,11 @@ impl JobSpec {
 }
 
 /// The type of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr, strum::Display,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum JobKind {
     /// Keeps a number of replicas running.
     Service {
@@ -403,18 +406,7 @@ impl JobKind {
 
     /// The type in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Service { .. } => "service",
-            Self::Batch { .. } => "batch",
-            Self::System => "system",
-            Self::Workflow => "workflow",
-        }
-    }
-}
-
-impl fmt::Display for JobKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
+        self.into()
     }
 }
 
@@ -572,8 +564,9 @@ impl TaskSpec {
 }
 
 /// The runtime of a task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum TaskRuntime {
     /// A container.
     Docker {
@@ -593,10 +586,7 @@ pub enum TaskRuntime {
 impl TaskRuntime {
     /// The runtime's name in the list of nodes.
     pub fn as_str(&self) -> &'static str {
-        match self {
-            Self::Docker { .. } => "docker",
-            Self::Process => "process",
-        }
+        self.into()
     }
 }
 

@@ -166,8 +166,9 @@ impl Default for UpdatePolicy {
 }
 
 /// The strategy of a deployment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum UpdateStrategy {
     /// `max_parallel` replicas at a time.
     Rolling,
@@ -190,11 +191,7 @@ pub enum UpdateStrategy {
 impl UpdateStrategy {
     /// The strategy in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Rolling => "rolling",
-            Self::Canary { .. } => "canary",
-            Self::BlueGreen { .. } => "blue-green",
-        }
+        self.into()
     }
 
     /// When it is promoted, if it needs a promotion.
@@ -217,8 +214,9 @@ pub enum Promotion {
 }
 
 /// Whether a replacement starts before or after the old replica stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum UpdateOrder {
     /// The new replica is ready before the old one stops.
     StartFirst,
@@ -229,9 +227,6 @@ pub enum UpdateOrder {
 impl UpdateOrder {
     /// The value in a job file.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::StartFirst => "start-first",
-            Self::StopFirst => "stop-first",
-        }
+        self.into()
     }
 }

@@ -35,8 +35,9 @@ pub struct Config {
 }
 
 /// Type of a definition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum DefinitionKind {
     /// A single task.
     App,
@@ -47,10 +48,7 @@ pub enum DefinitionKind {
 impl DefinitionKind {
     /// The name shown to users.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::App => "app",
-            Self::Pod => "pod",
-        }
+        self.into()
     }
 }
 

@@ -151,8 +151,9 @@ impl std::ops::DerefMut for Node {
 }
 
 /// The state of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum NodeState {
     /// Its agent is connected.
     Ready,
@@ -165,11 +166,7 @@ pub enum NodeState {
 impl NodeState {
     /// The state in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ready => "ready",
-            Self::Lost => "lost",
-            Self::Left => "left",
-        }
+        self.into()
     }
 }
 

@@ -16,8 +16,11 @@ use super::secret::TaskSecrets;
 use super::time::Millis;
 
 /// The network of a container.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum NetworkMode {
     /// Its own network, from which ports are published on the host.
     #[default]
@@ -31,11 +34,7 @@ pub enum NetworkMode {
 impl NetworkMode {
     /// The mode in job files.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Bridge => "bridge",
-            Self::Host => "host",
-            Self::None => "none",
-        }
+        self.into()
     }
 }
 

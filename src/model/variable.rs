@@ -118,8 +118,11 @@ impl std::fmt::Display for VariablePath {
 }
 
 /// The scope of a variable. A job inherits from its project, and that from the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum Layer {
     /// Of all projects.
     Cluster,
@@ -148,11 +151,7 @@ impl Layer {
 
     /// Its kind in the API.
     pub fn as_str(&self) -> &'static str {
-        match self {
-            Self::Cluster => "cluster",
-            Self::Project(_) => "project",
-            Self::Job(_) => "job",
-        }
+        self.into()
     }
 }
 

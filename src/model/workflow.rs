@@ -469,8 +469,9 @@ impl Gate {
 }
 
 /// The condition that a gate waits for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum GateCondition {
     /// Approval by a person.
     Approve {
@@ -503,12 +504,7 @@ pub enum GateCondition {
 impl GateCondition {
     /// The name in job files.
     pub fn as_str(&self) -> &'static str {
-        match self {
-            Self::Approve { .. } => "approve",
-            Self::Signal { .. } => "signal",
-            Self::Sleep => "sleep",
-            Self::Check { .. } => "check",
-        }
+        self.into()
     }
 
     /// The values that an approval or signal can carry.
