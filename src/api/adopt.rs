@@ -13,7 +13,6 @@ use super::extract::{NoIdempotencyKey, Params, PathParam, SizedJsonBody};
 use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::view::adopt::{AdoptReply, AdoptRequest, AdoptTask, AdoptedTask, RefusedTask};
-use super::view::problem::ProblemDetails;
 use super::view::query::ProjectWrite;
 use crate::jobfile::{self, Format};
 use crate::limits::{ADOPT_TASKS_MAX, MESOS_TASK_ID_CHARS_MAX};
@@ -35,7 +34,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(adopt_job, Write, Job, Project)];
     post, path = "/v1/jobs/{name}/adopt", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectWrite),
     request_body = AdoptRequest,
-    responses((status = 200, body = AdoptReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = AdoptReply)),
 )]
 pub(super) async fn adopt_job(
     Extracted(context): Extracted<Context>,

@@ -11,7 +11,6 @@ use super::page;
 use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::allocation::{AllocationRow, AllocationStatus};
-use super::view::problem::ProblemDetails;
 use super::view::query::{ListAllocations, Read};
 use crate::model::name::{AllocId, JobId, JobName, NodeName};
 use crate::state::State as ClusterState;
@@ -29,7 +28,7 @@ struct AllocationFilter {
 /// Allocations and unplaced replicas, by job and replica number.
 #[utoipa::path(
     get, path = "/v1/allocations", tag = "allocations", params(ListAllocations),
-    responses((status = 200, body = Page<AllocationRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<AllocationRow>)),
 )]
 pub(super) async fn list_allocations(
     State(context): State<Context>,
@@ -108,7 +107,7 @@ fn find(
 #[utoipa::path(
     get, path = "/v1/allocations/{id}", tag = "allocations",
     params(("id" = String, Path, description = "Allocation ID, for example a17"), Read),
-    responses((status = 200, body = AllocationStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = AllocationStatus)),
 )]
 pub(super) async fn read_allocation(
     State(context): State<Context>,

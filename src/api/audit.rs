@@ -24,7 +24,6 @@ use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::router::requirements;
 use super::view::audit::{AuditRow, AuditedJob, ReadAudit};
-use super::view::problem::ProblemDetails;
 use super::work_queues;
 use crate::AuditLog;
 use crate::consensus::CommittedReply;
@@ -70,7 +69,7 @@ const CODES_WITH_MESSAGE: [&str; 4] =
 /// Rows of this server's audit log, newest last.
 #[utoipa::path(
     get, path = "/v1/audit", tag = "servers", params(ReadAudit),
-    responses((status = 200, body = AuditRow, content_type = "application/x-ndjson"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = AuditRow, content_type = "application/x-ndjson")),
 )]
 pub(super) async fn read_audit(
     State(context): State<Context>,

@@ -15,7 +15,6 @@ use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
-use super::view::problem::ProblemDetails;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
@@ -36,7 +35,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// Deployments, newest first. Only the last few of each job are kept.
 #[utoipa::path(
     get, path = "/v1/deployments", tag = "deployments", params(ListDeployments),
-    responses((status = 200, body = Page<DeploymentRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<DeploymentRow>)),
 )]
 pub(super) async fn list_deployments(
     State(context): State<Context>,
@@ -74,7 +73,7 @@ pub(super) async fn list_deployments(
 #[utoipa::path(
     get, path = "/v1/deployments/{id}", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), Read),
-    responses((status = 200, body = DeploymentRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = DeploymentRow)),
 )]
 pub(super) async fn read_deployment(
     State(context): State<Context>,
@@ -114,7 +113,7 @@ async fn write(
 #[utoipa::path(
     post, path = "/v1/deployments/{id}/promote", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), WriteHeaders),
-    responses((status = 200, body = DeploymentRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = DeploymentRow)),
 )]
 pub(super) async fn promote_deployment(
     State(context): State<Context>,
@@ -129,7 +128,7 @@ pub(super) async fn promote_deployment(
 #[utoipa::path(
     post, path = "/v1/deployments/{id}/pause", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), WriteHeaders),
-    responses((status = 200, body = DeploymentRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = DeploymentRow)),
 )]
 pub(super) async fn pause_deployment(
     State(context): State<Context>,
@@ -145,7 +144,7 @@ pub(super) async fn pause_deployment(
 #[utoipa::path(
     post, path = "/v1/deployments/{id}/resume", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), WriteHeaders),
-    responses((status = 200, body = DeploymentRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = DeploymentRow)),
 )]
 pub(super) async fn resume_deployment(
     State(context): State<Context>,
@@ -163,7 +162,7 @@ pub(super) async fn resume_deployment(
     post, path = "/v1/deployments/{id}/abort", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), WriteHeaders),
     request_body(content = AbortRequest, description = "Optional"),
-    responses((status = 200, body = DeploymentRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = DeploymentRow)),
 )]
 pub(super) async fn abort_deployment(
     State(context): State<Context>,
@@ -190,7 +189,7 @@ pub(super) async fn abort_deployment(
     post, path = "/v1/jobs/{name}/rollback", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectWrite, WriteHeaders),
     request_body(content = RollbackRequest, description = "Optional"),
-    responses((status = 200, body = JobChanged), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = JobChanged)),
 )]
 pub(super) async fn rollback_job(
     State(context): State<Context>,
@@ -218,7 +217,7 @@ pub(super) async fn rollback_job(
 #[utoipa::path(
     post, path = "/v1/jobs/{name}/restart", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectWrite, WriteHeaders),
-    responses((status = 200, body = JobChanged), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = JobChanged)),
 )]
 pub(super) async fn restart_job(
     State(context): State<Context>,

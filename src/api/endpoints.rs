@@ -21,7 +21,6 @@ use super::from_state::endpoint;
 use super::permissions::{Route, route};
 use super::sse::{KEEP_ALIVE_INTERVAL, error_event, event};
 use super::view::endpoint::{Endpoint, Endpoints};
-use super::view::problem::ProblemDetails;
 use super::view::query::ReadEndpoints;
 use crate::consensus::{Consensus, View};
 use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS};
@@ -43,7 +42,6 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_endpoints, Read, Job, Project)
     responses(
         (status = 200, body = Endpoints, content_type = "application/json"),
         (status = 200, body = Endpoints, content_type = "text/event-stream"),
-        (status = "4XX", body = ProblemDetails, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn read_endpoints(

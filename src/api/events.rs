@@ -25,7 +25,6 @@ use super::permissions::{Route, route};
 use super::socket::bounded;
 use super::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use super::view::event::{EventPage, EventRow};
-use super::view::problem::ProblemDetails;
 use super::view::query::EventsQuery;
 use super::view::time::Time;
 use crate::consensus::View;
@@ -49,7 +48,6 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
         (status = 200, body = EventPage, content_type = "application/json"),
         (status = 200, body = EventRow, content_type = "text/event-stream"),
         (status = 101, description = "A WebSocket with one EventRow per message"),
-        (status = "4XX", body = ProblemDetails, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn events(

@@ -20,7 +20,6 @@ use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
-use super::view::problem::ProblemDetails;
 use super::view::query::{Exec, ExecReplica};
 use crate::limits::COMMAND_WORDS_MAX;
 use crate::model::allocation::Allocation;
@@ -139,7 +138,7 @@ pub(super) async fn check_options(
 #[utoipa::path(
     get, path = "/v1/allocations/{id}/exec", tag = "allocations",
     params(("id" = String, Path, description = "Allocation ID, for example a17"), Exec),
-    responses((status = 101, body = ExecExit, description = "A WebSocket"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 101, body = ExecExit, description = "A WebSocket")),
 )]
 pub(super) async fn exec(
     State(context): State<Context>,

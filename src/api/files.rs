@@ -13,7 +13,6 @@ use super::exec::task_of;
 use super::extract::{Params, PathParam, media_type, unsupported_media_type};
 use super::permissions::{Route, route};
 use super::view::files::FileStatus;
-use super::view::problem::ProblemDetails;
 use super::view::query::{ReadFiles, WriteFiles};
 use super::view::time::Time;
 use crate::limits::{API_BODY_DRAIN_BYTES, FILE_PATH_BYTES_MAX, SESSION_CHUNK_BYTES};
@@ -74,7 +73,7 @@ fn interrupted_problem() -> Problem {
 #[utoipa::path(
     get, path = "/v1/allocations/{id}/files", tag = "allocations",
     params(("id" = String, Path, description = "Allocation ID, for example a17"), ReadFiles),
-    responses((status = 200, body = FileStatus), (status = 200, content_type = "application/x-tar"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = FileStatus), (status = 200, content_type = "application/x-tar")),
 )]
 pub(super) async fn read_files(
     State(context): State<Context>,
@@ -136,7 +135,7 @@ pub(super) fn stream(
     put, path = "/v1/allocations/{id}/files", tag = "allocations",
     params(("id" = String, Path, description = "Allocation ID, for example a17"), WriteFiles),
     request_body(content = Vec<u8>, content_type = "application/x-tar"),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn write_files(
     State(context): State<Context>,

@@ -9,7 +9,6 @@ use super::extract::{Params, PathParam};
 use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
-use super::view::problem::ProblemDetails;
 use super::view::query::Forward;
 use crate::model::name::{AllocId, PortName};
 use crate::rpc::v1::session_frame::Frame;
@@ -24,7 +23,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation).aud
 #[utoipa::path(
     get, path = "/v1/allocations/{id}/forward", tag = "allocations",
     params(("id" = String, Path, description = "Allocation ID, for example a17"), Forward),
-    responses((status = 101, body = ExecExit, description = "A WebSocket"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 101, body = ExecExit, description = "A WebSocket")),
 )]
 pub(super) async fn forward(
     State(context): State<Context>,

@@ -15,7 +15,6 @@ use super::proxies::add_port_problems;
 use super::view::Page;
 use super::view::graph::GraphRow;
 use super::view::job::{JobChanged, JobRow, JobStatus, JobVersionRow, ScaleRequest};
-use super::view::problem::ProblemDetails;
 use super::view::query::{
     ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, StopJob, WriteHeaders,
 };
@@ -38,7 +37,7 @@ const YAML: &str = "application/yaml";
 /// Jobs, by project and name.
 #[utoipa::path(
     get, path = "/v1/jobs", tag = "jobs", params(ListJobs),
-    responses((status = 200, body = Page<JobRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<JobRow>)),
 )]
 pub(super) async fn list_jobs(
     State(context): State<Context>,
@@ -61,7 +60,7 @@ pub(super) async fn list_jobs(
 /// Jobs that need others: they depend on them, or run with them.
 #[utoipa::path(
     get, path = "/v1/graph", tag = "jobs", params(ProjectRead),
-    responses((status = 200, body = Vec<GraphRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Vec<GraphRow>)),
 )]
 pub(super) async fn read_graph(
     State(context): State<Context>,
@@ -76,7 +75,7 @@ pub(super) async fn read_graph(
 #[utoipa::path(
     get, path = "/v1/jobs/{name}", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectRead),
-    responses((status = 200, body = JobStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = JobStatus)),
 )]
 pub(super) async fn read_job(
     State(context): State<Context>,
@@ -99,7 +98,7 @@ pub(super) async fn read_job(
 #[utoipa::path(
     get, path = "/v1/jobs/{name}/spec", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ReadSpec),
-    responses((status = 200, body = Object, description = "A job file"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Object, description = "A job file")),
 )]
 pub(super) async fn read_job_spec(
     State(context): State<Context>,
@@ -132,7 +131,7 @@ pub(super) async fn read_job_spec(
 #[utoipa::path(
     get, path = "/v1/jobs/{name}/versions", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ListVersions),
-    responses((status = 200, body = Page<JobVersionRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<JobVersionRow>)),
 )]
 pub(super) async fn list_job_versions(
     State(context): State<Context>,
@@ -155,7 +154,7 @@ pub(super) async fn list_job_versions(
     put, path = "/v1/jobs/{name}/scale", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectWrite, WriteHeaders),
     request_body = ScaleRequest,
-    responses((status = 200, body = JobChanged), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = JobChanged)),
 )]
 pub(super) async fn scale_job(
     State(context): State<Context>,
@@ -173,7 +172,7 @@ pub(super) async fn scale_job(
 #[utoipa::path(
     delete, path = "/v1/jobs/{name}", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), StopJob, WriteHeaders),
-    responses((status = 200, body = JobChanged), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = JobChanged)),
 )]
 pub(super) async fn stop_job(
     State(context): State<Context>,

@@ -12,7 +12,6 @@ use super::page;
 use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::node::{DrainRequest, EligibilityRequest, NodeRow, NodeStatus};
-use super::view::problem::ProblemDetails;
 use super::view::query::{List, Read, WriteHeaders};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
@@ -32,7 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// Nodes, by name.
 #[utoipa::path(
     get, path = "/v1/nodes", tag = "nodes", params(List),
-    responses((status = 200, body = Page<NodeRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<NodeRow>)),
 )]
 pub(super) async fn list_nodes(
     State(context): State<Context>,
@@ -60,7 +59,7 @@ pub(super) async fn list_nodes(
 #[utoipa::path(
     get, path = "/v1/nodes/{name}", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), Read),
-    responses((status = 200, body = NodeStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = NodeStatus)),
 )]
 pub(super) async fn read_node(
     State(context): State<Context>,
@@ -79,7 +78,7 @@ pub(super) async fn read_node(
     post, path = "/v1/nodes/{name}/eligibility", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), WriteHeaders),
     request_body = EligibilityRequest,
-    responses((status = 200, body = NodeRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = NodeRow)),
 )]
 pub(super) async fn set_eligibility(
     State(context): State<Context>,
@@ -98,7 +97,7 @@ pub(super) async fn set_eligibility(
     post, path = "/v1/nodes/{name}/drain", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), WriteHeaders),
     request_body = DrainRequest,
-    responses((status = 200, body = NodeRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = NodeRow)),
 )]
 pub(super) async fn drain_node(
     State(context): State<Context>,
@@ -119,7 +118,7 @@ pub(super) async fn drain_node(
 #[utoipa::path(
     post, path = "/v1/nodes/{name}/revoke", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn revoke_node(
     State(context): State<Context>,
@@ -144,7 +143,7 @@ async fn after_change(context: &Context, name: &NodeName) -> Result<Indexed<Node
 #[utoipa::path(
     delete, path = "/v1/nodes/{name}", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn remove_node(
     State(context): State<Context>,

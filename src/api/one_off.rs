@@ -20,7 +20,6 @@ use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
-use super::view::problem::ProblemDetails;
 use super::view::query::{Exec, ExecReplica};
 use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Grant};
@@ -55,7 +54,7 @@ impl<S: Send + Sync> FromRequestParts<S> for OneOffParams {
 #[utoipa::path(
     get, path = "/v1/jobs/{name}/exec", tag = "jobs",
     params(("name" = String, Path, description = "Job name"), ExecReplica, Exec),
-    responses((status = 101, body = ExecExit, description = "A WebSocket"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 101, body = ExecExit, description = "A WebSocket")),
 )]
 pub(super) async fn exec_new(
     State(context): State<Context>,

@@ -19,7 +19,6 @@ use super::permissions::{Route, route};
 use super::projects::change::check_exists;
 use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
-use super::view::problem::ProblemDetails;
 use super::view::query::PlanQuery;
 use super::work_queues;
 use crate::env::work::Cancellation;
@@ -43,7 +42,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(plan_jobs, Read, Job, Body)];
 #[utoipa::path(
     post, path = "/v1/plan", tag = "jobs", params(PlanQuery),
     request_body(content = String, content_type = "application/yaml", description = "A job file in YAML, JSON or TOML"),
-    responses((status = 200, body = PlanReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = PlanReply)),
 )]
 pub(super) async fn plan_jobs(
     State(context): State<Context>,

@@ -29,7 +29,6 @@ use crate::state::policies::PolicyChange;
 use crate::state::{Command, State as ClusterState};
 use crate::view::Page;
 use crate::view::policy::{PolicyQuery, PolicyRefusal, PolicyRow, PolicyTest};
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{ProjectRead, WriteHeaders};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -63,7 +62,7 @@ pub(super) async fn scan(context: &Context, spec: &Arc<JobSpec>) -> Result<(), P
 /// Policies: those of all projects first. With `?project=`, those that its jobs have to keep.
 #[utoipa::path(
     get, path = "/v1/policies", tag = "policies", params(ProjectRead),
-    responses((status = 200, body = Page<PolicyRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<PolicyRow>)),
 )]
 pub(super) async fn list_policies(
     State(context): State<Context>,
@@ -82,7 +81,7 @@ pub(super) async fn list_policies(
 #[utoipa::path(
     post, path = "/v1/policies", tag = "policies", params(PolicyQuery, WriteHeaders),
     request_body(content = String, content_type = "application/yaml", description = "Policies in YAML, JSON or TOML"),
-    responses((status = 200, body = Page<PolicyRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<PolicyRow>)),
 )]
 pub(super) async fn put_policies(
     State(context): State<Context>,
@@ -101,7 +100,7 @@ pub(super) async fn put_policies(
 #[utoipa::path(
     delete, path = "/v1/policies/{name}", tag = "policies",
     params(("name" = String, Path, description = "The policy's name"), PolicyQuery, WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn remove_policy(
     State(context): State<Context>,
@@ -119,7 +118,7 @@ pub(super) async fn remove_policy(
 #[utoipa::path(
     post, path = "/v1/policy-tests", tag = "policies", params(PolicyQuery),
     request_body(content = String, content_type = "application/yaml", description = "Policies in YAML, JSON or TOML"),
-    responses((status = 200, body = PolicyTest), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = PolicyTest)),
 )]
 pub(super) async fn test_policies(
     State(context): State<Context>,

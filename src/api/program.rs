@@ -25,7 +25,6 @@ use super::extract::{
 use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::system::READY_TIMEOUT;
-use super::view::problem::ProblemDetails;
 use super::view::server::{ProgramReceived, ProgramReply, StartProgram};
 use crate::env::staged_binaries::{self, StagedBinaries};
 use crate::limits::PROGRAM_BYTES_MAX;
@@ -105,7 +104,7 @@ fn io_problem(path: &Path, error: &io::Error) -> Problem {
 /// The program that this server runs.
 #[utoipa::path(
     get, path = "/v1/servers/self/program", tag = "servers",
-    responses((status = 200, body = ProgramReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProgramReply)),
 )]
 pub(super) async fn read_program(
     State(context): State<Context>,
@@ -130,7 +129,7 @@ pub(super) async fn read_program(
 #[utoipa::path(
     put, path = "/v1/servers/self/program", tag = "servers",
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = ProgramReceived), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProgramReceived)),
 )]
 pub(super) async fn receive_program(
     State(context): State<Context>,
@@ -217,7 +216,7 @@ async fn version_of(program: &Path) -> Result<String, String> {
 #[utoipa::path(
     post, path = "/v1/servers/self/program/start", tag = "servers",
     request_body = StartProgram,
-    responses((status = 202), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 202)),
 )]
 pub(super) async fn start_program(
     State(context): State<Context>,

@@ -14,7 +14,6 @@ use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::job::ExposedPort;
-use super::view::problem::ProblemDetails;
 use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow};
 use super::view::query::{Read, WriteHeaders};
 use super::view::time::Time;
@@ -39,7 +38,7 @@ const HOST_ROUTED_PORTS: [&str; 2] = ["http", "https"];
 /// The proxies that have reported within the last seconds, by name.
 #[utoipa::path(
     get, path = "/v1/proxies", tag = "proxies",
-    responses((status = 200, body = Page<ProxyRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ProxyRow>)),
 )]
 pub(super) async fn list_proxies(
     State(context): State<Context>,
@@ -105,7 +104,7 @@ fn failure_row(failure: &IssuanceFailure) -> CertificateRow {
 /// which an authority has not signed. For all others, proxies show one of the cluster's own authority.
 #[utoipa::path(
     get, path = "/v1/certificates", tag = "proxies", params(Read),
-    responses((status = 200, body = Page<CertificateRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<CertificateRow>)),
 )]
 pub(super) async fn list_certificates(
     State(context): State<Context>,
@@ -123,7 +122,7 @@ pub(super) async fn list_certificates(
 #[utoipa::path(
     post, path = "/v1/certificates", tag = "proxies", params(WriteHeaders),
     request_body(content = String, content_type = "application/x-pem-file"),
-    responses((status = 200, body = CertificateRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = CertificateRow)),
 )]
 pub(super) async fn add_certificate(
     State(context): State<Context>,
@@ -155,7 +154,7 @@ pub(super) async fn add_certificate(
 #[utoipa::path(
     delete, path = "/v1/certificates/{host}", tag = "proxies",
     params(("host" = String, Path, description = "The certificate's first host name"), WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn remove_certificate(
     State(context): State<Context>,

@@ -8,7 +8,6 @@ use super::context::{Context, Indexed};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
 use super::permissions::{Route, route};
-use super::view::problem::ProblemDetails;
 use super::view::rebalance::{MoveRow, RebalanceReply, RebalanceRequest};
 use super::work_queues;
 use crate::limits::REBALANCE_MOVES_MAX;
@@ -25,7 +24,7 @@ const DEFAULT_MOVES: u32 = 10;
 #[utoipa::path(
     post, path = "/v1/rebalance", tag = "nodes",
     request_body = RebalanceRequest,
-    responses((status = 200, body = RebalanceReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = RebalanceReply)),
 )]
 pub(super) async fn rebalance(
     State(context): State<Context>,

@@ -9,6 +9,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use tower_http::catch_panic::CatchPanicLayer;
 use utoipa::OpenApi;
+use utoipa::openapi::{Content, Paths, Ref, ResponseBuilder};
 use utoipa_axum::router::OpenApiRouter;
 
 use super::context::Context;
@@ -69,11 +70,31 @@ fn routes() -> (OpenApiRouter<Context>, Requirements) {
 /// The OpenAPI document of all routes.
 pub fn openapi() -> utoipa::openapi::OpenApi {
     let mut document = routes().0.into_openapi();
+    add_problem_responses(&mut document.paths);
     // OpenAPI has another syntax for a parameter that matches the rest of the path.
     let paths = std::mem::take(&mut document.paths.paths);
     document.paths.paths =
         paths.into_iter().map(|(path, item)| (path.replace("{*", "{"), item)).collect();
     document
+}
+
+/// Declares problem details as the response to a refused request.
+fn add_problem_responses(paths: &mut Paths) {
+    let body = Content::new(Some(Ref::from_schema_name("ProblemDetails")));
+    let response = ResponseBuilder::new().content("application/problem+json", body).build();
+    for (path, item) in &mut paths.paths {
+        // Prometheus' API has errors of its own, and the others take no input.
+        if path.starts_with("/prometheus/")
+            || ["/", "/healthz", "/readyz", "/v1/openapi.json"].contains(&path.as_str())
+        {
+            continue;
+        }
+        let operations =
+            [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
+        for operation in operations.into_iter().flatten() {
+            operation.responses.responses.insert("4XX".to_owned(), response.clone().into());
+        }
+    }
 }
 
 /// Built only once: generating the descriptions is slow, and tests start many servers.

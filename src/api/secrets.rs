@@ -17,7 +17,6 @@ use super::page;
 use super::permissions::{Route, route};
 use super::projects::change::check_exists;
 use super::view::Page;
-use super::view::problem::ProblemDetails;
 use super::view::query::WriteHeaders;
 use super::view::secret::{
     ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
@@ -56,7 +55,7 @@ fn row(state: &ClusterState, id: &SecretId, version: &SecretVersion, is_newest: 
 /// The newest version of each secret, without its value.
 #[utoipa::path(
     get, path = "/v1/secrets", tag = "secrets", params(ListSecrets),
-    responses((status = 200, body = Page<SecretRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<SecretRow>)),
 )]
 pub(super) async fn list_secrets(
     State(context): State<Context>,
@@ -80,7 +79,7 @@ pub(super) async fn list_secrets(
 #[utoipa::path(
     get, path = "/v1/secrets/{name}/versions", tag = "secrets",
     params(("name" = String, Path, description = "The secret's name"), OfSecret),
-    responses((status = 200, body = Page<SecretRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<SecretRow>)),
 )]
 pub(super) async fn list_secret_versions(
     State(context): State<Context>,
@@ -100,7 +99,7 @@ pub(super) async fn list_secret_versions(
 #[utoipa::path(
     get, path = "/v1/secrets/{name}", tag = "secrets",
     params(("name" = String, Path, description = "The secret's name"), ReadSecret),
-    responses((status = 200, body = String, content_type = "application/octet-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = String, content_type = "application/octet-stream")),
 )]
 pub(super) async fn read_secret(
     State(context): State<Context>,
@@ -129,7 +128,7 @@ pub(super) async fn read_secret(
     put, path = "/v1/secrets/{name}", tag = "secrets",
     params(("name" = String, Path, description = "The secret's name"), OfSecret),
     request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, body = SecretWritten), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = SecretWritten)),
 )]
 pub(super) async fn write_secret(
     State(context): State<Context>,
@@ -163,7 +162,7 @@ pub(super) async fn write_secret(
 #[utoipa::path(
     delete, path = "/v1/secrets/{name}", tag = "secrets",
     params(("name" = String, Path, description = "The secret's name"), OfSecret, WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn remove_secret(
     State(context): State<Context>,
@@ -179,7 +178,7 @@ pub(super) async fn remove_secret(
 /// Adds a key to the keyrings of all servers, and has it seal all secrets.
 #[utoipa::path(
     post, path = "/v1/keyring/rekey", tag = "secrets", params(Rekey),
-    responses((status = 200, body = Rekeyed), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Rekeyed)),
 )]
 pub(super) async fn rekey(
     State(context): State<Context>,

@@ -12,7 +12,6 @@ use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, PathParam};
 use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::view::Page;
-use super::view::problem::ProblemDetails;
 use super::view::server::{
     ChecksumReply, ControllerErrorRow, ServerRow, TransferReply, TransferRequest,
 };
@@ -32,7 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// All members of the cluster, each with its current state.
 #[utoipa::path(
     get, path = "/v1/servers", tag = "servers",
-    responses((status = 200, body = Page<ServerRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ServerRow>)),
 )]
 pub(super) async fn list_servers(
     State(context): State<Context>,
@@ -66,7 +65,7 @@ pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
 /// recovered. Empty for a caller that may not read servers.
 #[utoipa::path(
     get, path = "/v1/controllers/errors", tag = "servers",
-    responses((status = 200, body = Page<ControllerErrorRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ControllerErrorRow>)),
 )]
 pub(super) async fn list_controller_errors(
     State(context): State<Context>,
@@ -92,7 +91,7 @@ pub(super) async fn list_controller_errors(
 #[utoipa::path(
     delete, path = "/v1/servers/{name}", tag = "servers",
     params(("name" = String, Path, description = "The server's name")),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(super) async fn remove_server(
     State(context): State<Context>,
@@ -136,7 +135,7 @@ async fn check_exists(context: &Context, name: &ServerName) -> Result<(), Proble
 #[utoipa::path(
     post, path = "/v1/servers/transfer", tag = "servers",
     request_body = TransferRequest,
-    responses((status = 200, body = TransferReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = TransferReply)),
 )]
 pub(super) async fn transfer_leadership(
     State(context): State<Context>,
@@ -157,7 +156,7 @@ pub(super) async fn transfer_leadership(
 /// The checksum of this server's own state: equal on all servers at the same index.
 #[utoipa::path(
     get, path = "/v1/servers/self/checksum", tag = "servers",
-    responses((status = 200, body = ChecksumReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ChecksumReply)),
 )]
 pub(super) async fn read_checksum(
     State(context): State<Context>,

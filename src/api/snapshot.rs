@@ -20,7 +20,6 @@ use super::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_typ
 use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::streamed_body::from_writer;
-use super::view::problem::ProblemDetails;
 use super::view::query::{RestoreSnapshot, SaveSnapshot};
 use super::view::server::{KEYRING_HEADER, RestoreReply};
 use crate::auth::keys;
@@ -44,7 +43,7 @@ const BYTES: &str = "application/octet-stream";
 /// Saves a snapshot of the whole state or of one project, which can be restored.
 #[utoipa::path(
     get, path = "/v1/snapshot", tag = "snapshot", params(SaveSnapshot),
-    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")),
 )]
 pub(super) async fn save_snapshot(
     State(context): State<Context>,
@@ -75,7 +74,7 @@ pub(super) async fn save_snapshot(
 #[utoipa::path(
     put, path = "/v1/snapshot", tag = "snapshot", params(RestoreSnapshot),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = RestoreReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = RestoreReply)),
 )]
 pub(super) async fn restore_snapshot(
     State(context): State<Context>,

@@ -17,7 +17,6 @@ use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
 use super::projects::change::check_exists;
 use super::view::job::{SubmitReply, SubmittedJob};
-use super::view::problem::ProblemDetails;
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::jobfile::{self, Format};
 use crate::limits::IDEMPOTENCY_KEY_CHARS_MAX;
@@ -117,7 +116,7 @@ impl<S: Send + Sync> FromRequest<S> for JobFileBody {
 #[utoipa::path(
     post, path = "/v1/jobs", tag = "jobs", params(Submit, WriteHeaders),
     request_body(content = String, content_type = "application/yaml", description = "A job file in YAML, JSON or TOML"),
-    responses((status = 200, body = SubmitReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = SubmitReply)),
 )]
 pub(super) async fn submit_jobs(
     State(context): State<Context>,

@@ -49,7 +49,7 @@ pub(super) async fn read_openapi() -> Json<&'static serde_json::Value> {
 /// Metrics in the Prometheus text format.
 #[utoipa::path(
     get, path = "/metrics", tag = "system",
-    responses((status = 200, body = String, content_type = "text/plain"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = String, content_type = "text/plain")),
 )]
 pub(super) async fn read_metrics(
     State(context): State<Context>,

@@ -9,7 +9,6 @@ use super::extract::{NoIdempotencyKey, NoParams, Params};
 use super::permissions::{Route, route};
 use super::servers;
 use super::view::next_step::NextStep;
-use super::view::problem::ProblemDetails;
 use super::view::server::{ServerRow, SetTimeReply, TimeStatus, TimeWarning};
 use crate::auth::identity::authority_warning;
 use crate::consensus::ProposeError;
@@ -91,7 +90,7 @@ pub(super) fn warnings(
 /// is not valid by the clock.
 #[utoipa::path(
     get, path = "/v1/time", tag = "servers",
-    responses((status = 200, body = TimeStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = TimeStatus)),
 )]
 pub(super) async fn read_time(
     State(context): State<Context>,
@@ -108,7 +107,7 @@ pub(super) async fn read_time(
 /// time that they have left. Takes no Idempotency-Key: a second request changes nothing.
 #[utoipa::path(
     post, path = "/v1/time/set", tag = "servers",
-    responses((status = 200, body = SetTimeReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = SetTimeReply)),
 )]
 pub(super) async fn set_time(
     State(context): State<Context>,

@@ -10,7 +10,6 @@ use super::from_state::node;
 use super::guard::{Caller, ProjectScope};
 use super::measurements;
 use super::permissions::{Route, route};
-use super::view::problem::ProblemDetails;
 use super::view::query::UsageQuery;
 use super::view::usage::{AllocationUse, NodeUse, UsageReply};
 use crate::limits::USAGE_ROWS_MAX;
@@ -26,7 +25,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_usage, Read, Job, List)];
 /// read:node, the list of nodes is empty.
 #[utoipa::path(
     get, path = "/v1/usage", tag = "nodes", params(UsageQuery),
-    responses((status = 200, body = UsageReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = UsageReply)),
 )]
 pub(super) async fn read_usage(
     State(context): State<Context>,

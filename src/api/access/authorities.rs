@@ -10,7 +10,6 @@ use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::access::{AuthorityRow, RotateRequest};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{Read, WriteHeaders};
 use crate::auth::authority::to_pem;
 use crate::auth::secret::digest;
@@ -27,7 +26,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// The authorities whose certificates are accepted, the one that signs first.
 #[utoipa::path(
     get, path = "/v1/authorities", tag = "access", params(Read),
-    responses((status = 200, body = Page<AuthorityRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<AuthorityRow>)),
 )]
 pub(crate) async fn list_authorities(
     State(context): State<Context>,
@@ -47,7 +46,7 @@ pub(crate) async fn list_authorities(
 #[utoipa::path(
     post, path = "/v1/authorities/rotate", tag = "access", params(WriteHeaders),
     request_body = RotateRequest,
-    responses((status = 200, body = AuthorityRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = AuthorityRow)),
 )]
 pub(crate) async fn rotate_authority(
     State(context): State<Context>,

@@ -13,7 +13,6 @@ use crate::api::error::Problem;
 use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::role::{
     DeviceBegun, DevicePending, DevicePoll, DeviceRequest, LoginFinished,
 };
@@ -27,7 +26,7 @@ pub(crate) const ROUTES: &[Route] =
 /// Begins a login by the device flow: returns a page and a code for the user, and a ticket to poll with.
 #[utoipa::path(
     post, path = "/v1/login/device", tag = "access", request_body = DeviceRequest,
-    responses((status = 200, body = DeviceBegun), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = DeviceBegun)),
 )]
 pub(crate) async fn begin_device_login(
     State(context): State<Context>,
@@ -56,7 +55,7 @@ pub(crate) async fn begin_device_login(
 /// the secret of the new token.
 #[utoipa::path(
     post, path = "/v1/login/device/finish", tag = "access", request_body = DevicePoll,
-    responses((status = 201, body = LoginFinished), (status = 202, body = DevicePending), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = LoginFinished), (status = 202, body = DevicePending)),
 )]
 pub(crate) async fn finish_device_login(
     State(context): State<Context>,

@@ -11,7 +11,6 @@ use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam}
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{IssuerRow, IssuerSettings};
 use crate::auth::client::Authorities;
@@ -61,7 +60,7 @@ pub(crate) fn issuer_row(issuer: &Issuer) -> IssuerRow {
 /// Issuers by name, without orch's secrets there.
 #[utoipa::path(
     get, path = "/v1/issuers", tag = "access",
-    responses((status = 200, body = Page<IssuerRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<IssuerRow>)),
 )]
 pub(crate) async fn list_issuers(
     State(context): State<Context>,
@@ -80,7 +79,7 @@ pub(crate) async fn list_issuers(
     put, path = "/v1/issuers/{name}", tag = "access",
     params(("name" = String, Path, description = "The issuer's name")),
     request_body = IssuerSettings,
-    responses((status = 200, body = IssuerRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = IssuerRow)),
 )]
 pub(crate) async fn put_issuer(
     State(context): State<Context>,
@@ -112,7 +111,7 @@ pub(crate) async fn put_issuer(
 #[utoipa::path(
     delete, path = "/v1/issuers/{name}", tag = "access",
     params(("name" = String, Path, description = "The issuer's name"), WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn remove_issuer(
     State(context): State<Context>,

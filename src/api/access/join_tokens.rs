@@ -12,7 +12,6 @@ use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params};
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::view::access::{JoinTokenCreated, JoinTokenRequest};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
 use crate::auth::secret::{JoinSecret, digest};
 use crate::limits::{JOIN_TOKEN_MS, JOIN_TOKEN_MS_MAX};
@@ -27,7 +26,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(create_join_token, Write, Token, Cl
 #[utoipa::path(
     post, path = "/v1/join-tokens", tag = "access", params(WriteHeaders),
     request_body = JoinTokenRequest,
-    responses((status = 201, body = JoinTokenCreated), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = JoinTokenCreated)),
 )]
 pub(crate) async fn create_join_token(
     State(context): State<Context>,

@@ -22,7 +22,6 @@ use crate::api::guard::{
 };
 use crate::api::permissions::{Route, route};
 use crate::api::view::access::TokenCreated;
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginFinished, LoginRequest};
 use crate::auth::claims::{Claims, quoted};
 use crate::auth::client::private_url;
@@ -58,7 +57,7 @@ pub(super) fn internal(error: impl ToString) -> Problem {
 /// The issuers at which people can log in.
 #[utoipa::path(
     get, path = "/v1/login", tag = "access",
-    responses((status = 200, body = LoginChoices), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = LoginChoices)),
 )]
 pub(crate) async fn list_logins(
     State(context): State<Context>,
@@ -82,7 +81,7 @@ fn check_redirect(redirect_uri: &str) -> Result<(), Problem> {
 /// Begins a login: returns the issuer's page for a browser, and a ticket for its end.
 #[utoipa::path(
     post, path = "/v1/login", tag = "access", request_body = LoginRequest,
-    responses((status = 200, body = LoginBegun), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = LoginBegun)),
 )]
 pub(crate) async fn begin_login(
     State(context): State<Context>,
@@ -104,7 +103,7 @@ pub(crate) async fn begin_login(
 /// Finishes a login with the issuer's answer. Only the reply has the secret of the new token.
 #[utoipa::path(
     post, path = "/v1/login/finish", tag = "access", request_body = LoginAnswer,
-    responses((status = 201, body = LoginFinished), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = LoginFinished)),
 )]
 pub(crate) async fn finish_login(
     State(context): State<Context>,
@@ -355,7 +354,7 @@ fn remedy(user: &User, roles: &Roles, is_left_out: bool) -> String {
 /// Ends the caller's login, at once. Any other token stays valid.
 #[utoipa::path(
     delete, path = "/v1/login", tag = "access",
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn end_login(
     State(context): State<Context>,

@@ -15,7 +15,6 @@ use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::projects::change::check_exists;
 use crate::api::view::Page;
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{BindingRow, RoleRequest, RoleRow};
 use crate::auth::secret::digest;
@@ -37,7 +36,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// The four roles and the custom ones, with their bindings.
 #[utoipa::path(
     get, path = "/v1/roles", tag = "access",
-    responses((status = 200, body = Page<RoleRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<RoleRow>)),
 )]
 pub(crate) async fn list_roles(
     State(context): State<Context>,
@@ -73,7 +72,7 @@ pub(crate) async fn list_roles(
     put, path = "/v1/roles/{name}", tag = "access",
     params(("name" = String, Path, description = "The role's name"), WriteHeaders),
     request_body = RoleRequest,
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn put_role(
     State(context): State<Context>,
@@ -101,7 +100,7 @@ pub(crate) async fn put_role(
 #[utoipa::path(
     delete, path = "/v1/roles/{name}", tag = "access",
     params(("name" = String, Path, description = "The role's name"), WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn remove_role(
     State(context): State<Context>,
@@ -129,7 +128,7 @@ fn binding(caller: &Caller, role: RoleName, ask: &BindingRow) -> Result<RoleBind
     post, path = "/v1/roles/{name}/bind", tag = "access",
     params(("name" = String, Path, description = "The role's name"), WriteHeaders),
     request_body = BindingRow,
-    responses((status = 200, body = BindingRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = BindingRow)),
 )]
 pub(crate) async fn bind_role(
     State(context): State<Context>,
@@ -167,7 +166,7 @@ pub(crate) async fn bind_role(
     post, path = "/v1/roles/{name}/unbind", tag = "access",
     params(("name" = String, Path, description = "The role's name"), WriteHeaders),
     request_body = BindingRow,
-    responses((status = 200, body = BindingRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = BindingRow)),
 )]
 pub(crate) async fn unbind_role(
     State(context): State<Context>,

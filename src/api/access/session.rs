@@ -14,7 +14,6 @@ use crate::api::extract::{NoIdempotencyKey, NoParams, Params};
 use crate::api::guard::{Caller, bearer};
 use crate::api::permissions::{Route, route};
 use crate::api::view::access::SessionOpened;
-use crate::api::view::problem::ProblemDetails;
 use crate::auth::session::{COOKIE, split_secret};
 
 pub(crate) const ROUTES: &[Route] = &[route!(open_session, Token), route!(close_session, Tls)];
@@ -33,7 +32,7 @@ fn cookie(half: &str, seconds: u32) -> Result<HeaderValue, Problem> {
 /// other. Ends with the token, or after 30 days.
 #[utoipa::path(
     post, path = "/v1/session", tag = "access",
-    responses((status = 200, body = SessionOpened), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = SessionOpened)),
 )]
 pub(crate) async fn open_session(
     State(context): State<Context>,
@@ -56,7 +55,7 @@ pub(crate) async fn open_session(
 /// Logs a browser out.
 #[utoipa::path(
     delete, path = "/v1/session", tag = "access",
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn close_session(
     Params(NoParams {}): Params<NoParams>,

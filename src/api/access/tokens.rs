@@ -16,7 +16,6 @@ use crate::api::page;
 use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::access::{TokenBinding, TokenCreated, TokenRequest, TokenRow};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{List, WriteHeaders};
 use crate::api::view::time::Time;
 use crate::auth::secret::{api_secret, digest};
@@ -41,7 +40,7 @@ pub(crate) const NO_STORE: [(HeaderName, HeaderValue); 1] =
 /// API tokens by name, without their secrets.
 #[utoipa::path(
     get, path = "/v1/tokens", tag = "access", params(List),
-    responses((status = 200, body = Page<TokenRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<TokenRow>)),
 )]
 pub(crate) async fn list_tokens(
     State(context): State<Context>,
@@ -65,7 +64,7 @@ pub(crate) async fn list_tokens(
 #[utoipa::path(
     post, path = "/v1/tokens", tag = "access", params(WriteHeaders),
     request_body = TokenRequest,
-    responses((status = 201, body = TokenCreated), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = TokenCreated)),
 )]
 pub(crate) async fn create_token(
     State(context): State<Context>,
@@ -119,7 +118,7 @@ pub(crate) async fn create_token(
 #[utoipa::path(
     delete, path = "/v1/tokens/{name}", tag = "access",
     params(("name" = String, Path, description = "The token's name"), WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn revoke_token(
     State(context): State<Context>,

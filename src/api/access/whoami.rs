@@ -10,7 +10,6 @@ use crate::api::extract::{NoParams, Params};
 use crate::api::guard::{Caller, describe_token};
 use crate::api::permissions::{Route, route};
 use crate::api::view::access::{CanQuery, CanReply, Whoami};
-use crate::api::view::problem::ProblemDetails;
 use crate::model::access::{Permission, Role};
 use crate::model::name::ProjectName;
 use crate::model::role::Subject;
@@ -20,7 +19,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(whoami, Token), route!(can, Token)]
 /// The caller's token and permissions.
 #[utoipa::path(
     get, path = "/v1/whoami", tag = "access",
-    responses((status = 200, body = Whoami), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Whoami)),
 )]
 pub(crate) async fn whoami(
     caller: Caller,
@@ -63,7 +62,7 @@ pub(crate) async fn whoami(
 /// Whether the caller may do something. If not, the reason names the missing permission.
 #[utoipa::path(
     get, path = "/v1/can", tag = "access", params(CanQuery),
-    responses((status = 200, body = CanReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = CanReply)),
 )]
 pub(crate) async fn can(
     caller: Caller,

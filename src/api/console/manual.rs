@@ -9,7 +9,6 @@ use crate::api::extract::{NoParams, Params, PathParam};
 use crate::api::permissions::{Route, route};
 use crate::manual::{PAGES, Page, page};
 use crate::view::manual::{ListManual, ManualRow};
-use crate::view::problem::ProblemDetails;
 
 pub(crate) const ROUTES: &[Route] = &[route!(list_manual, Token), route!(read_manual, Token)];
 
@@ -25,7 +24,7 @@ fn row(page: &Page, section: Option<&str>) -> ManualRow {
 /// The manual's pages in reading order, or the sections that have all searched words.
 #[utoipa::path(
     get, path = "/v1/manual", tag = "console", params(ListManual),
-    responses((status = 200, body = Vec<ManualRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Vec<ManualRow>)),
 )]
 pub(crate) async fn list_manual(Params(query): Params<ListManual>) -> Json<Vec<ManualRow>> {
     let words: Vec<&str> = query.search.iter().flat_map(|text| text.split_whitespace()).collect();
@@ -42,7 +41,7 @@ pub(crate) async fn list_manual(Params(query): Params<ListManual>) -> Json<Vec<M
 #[utoipa::path(
     get, path = "/v1/manual/{page}", tag = "console",
     params(("page" = String, Path, description = "The page's name")),
-    responses((status = 200, body = String, content_type = "text/markdown"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = String, content_type = "text/markdown")),
 )]
 pub(crate) async fn read_manual(
     PathParam(name): PathParam<String>,

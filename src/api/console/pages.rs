@@ -28,7 +28,7 @@ pub(crate) async fn read_home(headers: HeaderMap) -> Result<Response, Problem> {
 #[utoipa::path(
     get, path = "/ui/{*path}", tag = "console",
     params(("path" = String, Path, description = "A file, or a page of the console")),
-    responses((status = 200, body = String, content_type = "text/html"), (status = "4XX", body = crate::view::problem::ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = String, content_type = "text/html")),
 )]
 pub(crate) async fn read_page(
     Path(path): Path<String>,

@@ -20,7 +20,6 @@ use crate::api::guard::{Caller, ProjectScope};
 use crate::api::permissions::{Route, route};
 use crate::api::socket::{Upgrade, bounded, require_upgrade};
 use crate::view::live::{LiveMessage, LiveQuery};
-use crate::view::problem::ProblemDetails;
 
 pub(crate) const ROUTES: &[Route] = &[route!(live, Read, Job, List)];
 
@@ -33,7 +32,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// the permission to read those.
 #[utoipa::path(
     get, path = "/v1/live", tag = "console", params(LiveQuery),
-    responses((status = 101, body = LiveMessage, description = "A WebSocket with a LiveMessage in each text message"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 101, body = LiveMessage, description = "A WebSocket with a LiveMessage in each text message")),
 )]
 pub(crate) async fn live(
     State(context): State<Context>,

@@ -23,7 +23,6 @@ use crate::api::extract::{Params, PathParam};
 use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::abort_unless_complete;
 use crate::api::view::allocation::LogLine;
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{AllocationLogs, JobLogs};
 use crate::api::view::time::Time;
 use crate::limits::{
@@ -211,7 +210,7 @@ fn conditions(text: &str) -> Result<Vec<LogField>, Problem> {
 #[utoipa::path(
     get, path = "/v1/allocations/{id}/logs", tag = "allocations",
     params(("id" = String, Path, description = "Allocation ID, for example a17"), AllocationLogs),
-    responses((status = 200, body = LogLine, content_type = "application/x-ndjson"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = LogLine, content_type = "application/x-ndjson")),
 )]
 pub(crate) async fn allocation_logs(
     State(context): State<Context>,
@@ -250,7 +249,7 @@ pub(crate) async fn allocation_logs(
 #[utoipa::path(
     get, path = "/v1/jobs/{name}/logs", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), JobLogs),
-    responses((status = 200, body = LogLine, content_type = "application/x-ndjson"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = LogLine, content_type = "application/x-ndjson")),
 )]
 pub(crate) async fn job_logs(
     State(context): State<Context>,

@@ -22,7 +22,6 @@ use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::time::Millis;
 use crate::state::marathon::{MarathonChange, VersionDeclaration};
 use crate::view::marathon::{AnonymousCaller, DeclareRequest, MarathonStatus};
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{ConsistencyChoice, ProjectWrite};
 use crate::view::time::Time;
 
@@ -38,7 +37,7 @@ const ANONYMOUS_NOTICE_PERIOD: Millis = Millis::from_secs(24 * 60 * 60);
 /// Callers of Marathon's API without a token, and jobs with fields that are not honoured.
 #[utoipa::path(
     get, path = "/v1/marathon", tag = "jobs",
-    responses((status = 200, body = MarathonStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = MarathonStatus)),
 )]
 pub(crate) async fn read_marathon(
     State(context): State<Context>,
@@ -76,7 +75,7 @@ pub(crate) async fn read_marathon(
     put, path = "/v1/jobs/{name}/marathon", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectWrite),
     request_body = DeclareRequest,
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn declare_job(
     State(context): State<Context>,

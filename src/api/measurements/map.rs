@@ -13,7 +13,6 @@ use crate::api::extract::Params;
 use crate::api::guard::{Caller, ProjectScope};
 use crate::api::permissions::{Route, route};
 use crate::api::view::map::{MapConnection, MapNode, MapReplica, MapReply};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadMap;
 use crate::api::view::time::Time;
 use crate::model::access::{Kind, Permission, Verb};
@@ -29,7 +28,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_map, Read, Job, List)];
 /// read:node, the list of nodes is empty.
 #[utoipa::path(
     get, path = "/v1/map", tag = "measurements", params(ReadMap),
-    responses((status = 200, body = MapReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = MapReply)),
 )]
 pub(crate) async fn read_map(
     State(context): State<Context>,

@@ -12,7 +12,6 @@ use crate::api::error::Problem;
 use crate::api::extract::Params;
 use crate::api::guard::ProjectScope;
 use crate::api::permissions::{Route, route};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadServices;
 use crate::api::view::usage::{ServiceUse, ServicesReply};
 use crate::limits::USAGE_ROWS_MAX;
@@ -28,7 +27,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_services, Read, Job, List)];
 /// first.
 #[utoipa::path(
     get, path = "/v1/services", tag = "proxies", params(ReadServices),
-    responses((status = 200, body = ServicesReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ServicesReply)),
 )]
 pub(crate) async fn read_services(
     State(context): State<Context>,

@@ -22,7 +22,6 @@ use crate::model::quota::{Measure, QuotaEdit};
 use crate::state::Command;
 use crate::state::format::SECOND;
 use crate::state::projects::ProjectChange;
-use crate::view::problem::ProblemDetails;
 use crate::view::project::{Amount, DeleteProject, PauseProject, ProjectRequest, ProjectRow};
 use crate::view::query::WriteHeaders;
 
@@ -125,7 +124,7 @@ pub(crate) async fn check_exists(
 /// Creates a project.
 #[utoipa::path(
     post, path = "/v1/projects", tag = "projects", params(WriteHeaders), request_body = ProjectRequest,
-    responses((status = 201, body = ProjectRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = ProjectRow)),
 )]
 pub(crate) async fn create_project(
     State(context): State<Context>,
@@ -146,7 +145,7 @@ pub(crate) async fn create_project(
 #[utoipa::path(
     patch, path = "/v1/projects/{name}", tag = "projects", request_body = ProjectRequest,
     params(("name" = String, Path, description = "The project's name"), WriteHeaders),
-    responses((status = 200, body = ProjectRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProjectRow)),
 )]
 pub(crate) async fn set_project(
     State(context): State<Context>,
@@ -168,7 +167,7 @@ pub(crate) async fn set_project(
 #[utoipa::path(
     post, path = "/v1/projects/{name}/start", tag = "projects",
     params(("name" = String, Path, description = "The project's name"), WriteHeaders),
-    responses((status = 200, body = ProjectRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProjectRow)),
 )]
 pub(crate) async fn start_project(
     State(context): State<Context>,
@@ -183,7 +182,7 @@ pub(crate) async fn start_project(
 #[utoipa::path(
     post, path = "/v1/projects/{name}/pause", tag = "projects",
     params(("name" = String, Path, description = "The project's name"), PauseProject, WriteHeaders),
-    responses((status = 200, body = ProjectRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProjectRow)),
 )]
 pub(crate) async fn pause_project(
     State(context): State<Context>,
@@ -198,7 +197,7 @@ pub(crate) async fn pause_project(
 #[utoipa::path(
     post, path = "/v1/projects/{name}/complete", tag = "projects",
     params(("name" = String, Path, description = "The project's name"), WriteHeaders),
-    responses((status = 200, body = ProjectRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProjectRow)),
 )]
 pub(crate) async fn complete_project(
     State(context): State<Context>,
@@ -213,7 +212,7 @@ pub(crate) async fn complete_project(
 #[utoipa::path(
     delete, path = "/v1/projects/{name}", tag = "projects",
     params(("name" = String, Path, description = "The project's name"), DeleteProject, WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn delete_project(
     State(context): State<Context>,

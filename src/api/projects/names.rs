@@ -18,7 +18,6 @@ use crate::state::Command;
 use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRequest, NameRow};
 use crate::view::query::{List, WriteHeaders};
 
@@ -49,7 +48,7 @@ fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
 #[utoipa::path(
     post, path = "/v1/projects/{name}/names", tag = "projects", request_body = NameRequest,
     params(("name" = String, Path, description = "The project that owns the name"), WriteHeaders),
-    responses((status = 200, body = NameRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = NameRow)),
 )]
 pub(crate) async fn change_name(
     State(context): State<Context>,
@@ -78,7 +77,7 @@ pub(crate) async fn change_name(
 /// of other projects. Lists the projects that the caller may see.
 #[utoipa::path(
     get, path = "/v1/exceptions", tag = "projects", params(List),
-    responses((status = 200, body = Page<ExceptionRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ExceptionRow>)),
 )]
 pub(crate) async fn list_exceptions(
     State(context): State<Context>,

@@ -12,7 +12,6 @@ use crate::api::permissions::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::project::{ProjectRow, ProjectStatus};
 use crate::view::query::{List, Read};
 
@@ -22,7 +21,7 @@ pub(crate) const ROUTES: &[Route] =
 /// The projects that the caller may see, by name.
 #[utoipa::path(
     get, path = "/v1/projects", tag = "projects", params(List),
-    responses((status = 200, body = Page<ProjectRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ProjectRow>)),
 )]
 pub(crate) async fn list_projects(
     State(context): State<Context>,
@@ -49,7 +48,7 @@ pub(crate) async fn list_projects(
 #[utoipa::path(
     get, path = "/v1/projects/{name}", tag = "projects",
     params(("name" = String, Path, description = "The project's name"), Read),
-    responses((status = 200, body = ProjectStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProjectStatus)),
 )]
 pub(crate) async fn read_project(
     State(context): State<Context>,

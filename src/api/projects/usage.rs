@@ -19,7 +19,6 @@ use crate::model::variable::{Layer, VariablePath};
 use crate::series::GRID_MS;
 use crate::series::names::{JOB, PROJECT, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
 use crate::state::State as ClusterState;
-use crate::view::problem::ProblemDetails;
 use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_project_usage, Read, Project, Named)];
@@ -66,7 +65,7 @@ fn prices(state: &ClusterState) -> Option<Prices> {
 #[utoipa::path(
     get, path = "/v1/projects/{name}/usage", tag = "projects",
     params(("name" = String, Path, description = "The project's name"), ProjectUsageQuery),
-    responses((status = 200, body = ProjectUsage), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ProjectUsage)),
 )]
 pub(crate) async fn read_project_usage(
     State(context): State<Context>,

@@ -20,7 +20,6 @@ use crate::api::view::Page;
 use crate::api::view::artifact::{
     ArtifactFile, ArtifactSet, CHECKSUM_HEADER, DownloadArtifacts, ListArtifacts,
 };
-use crate::api::view::problem::ProblemDetails;
 use crate::limits::ARTIFACTS_LISTED_MAX;
 use crate::model::access::Digest;
 use crate::model::name::AllocId;
@@ -142,7 +141,7 @@ fn reader(context: &Context, id: &RunId) -> Result<ArtifactReader, Problem> {
 #[utoipa::path(
     get, path = "/v1/runs/{id}/artifacts", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), ListArtifacts),
-    responses((status = 200, body = Page<ArtifactSet>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ArtifactSet>)),
 )]
 pub(crate) async fn list_artifacts(
     State(context): State<Context>,
@@ -199,7 +198,7 @@ fn sources(
 #[utoipa::path(
     get, path = "/v1/runs/{id}/artifacts/download", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), DownloadArtifacts),
-    responses((status = 200, content(("application/x-tar"), ("application/octet-stream"))), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, content(("application/x-tar"), ("application/octet-stream")))),
 )]
 pub(crate) async fn download_artifacts(
     State(context): State<Context>,

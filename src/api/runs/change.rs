@@ -16,7 +16,6 @@ use crate::api::extract::{
 use crate::api::from_state::run;
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{
     AnswerRequest, ControlRuns, RetryRequest, RunRow, RunStatus, RunsChanged, StartRun,
@@ -72,7 +71,7 @@ const CONTROL: Permission = Permission::new(access::Verb::Control, access::Kind:
 #[utoipa::path(
     post, path = "/v1/runs", tag = "runs", params(ProjectWrite, WriteHeaders),
     request_body = StartRun,
-    responses((status = 201, body = RunRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = RunRow)),
 )]
 pub(crate) async fn start_run(
     State(context): State<Context>,
@@ -96,7 +95,7 @@ pub(crate) async fn start_run(
 #[utoipa::path(
     post, path = "/v1/runs/control", tag = "runs", params(ProjectWrite, WriteHeaders),
     request_body = ControlRuns,
-    responses((status = 200, body = RunsChanged), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = RunsChanged)),
 )]
 pub(crate) async fn control_runs(
     State(context): State<Context>,
@@ -147,7 +146,7 @@ async fn read_status(context: &Context, id: &RunId) -> Result<Indexed<RunStatus>
     post, path = "/v1/runs/{id}/answer", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), ProjectWrite, WriteHeaders),
     request_body = AnswerRequest,
-    responses((status = 200, body = RunStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = RunStatus)),
 )]
 pub(crate) async fn answer_run(
     State(context): State<Context>,
@@ -199,7 +198,7 @@ pub(crate) async fn answer_run(
     post, path = "/v1/runs/{id}/retry", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), ProjectWrite, WriteHeaders),
     request_body(content = RetryRequest, description = "Optional"),
-    responses((status = 200, body = RunStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = RunStatus)),
 )]
 pub(crate) async fn retry_run(
     State(context): State<Context>,

@@ -14,7 +14,6 @@ use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, PathParam, body_within};
 use crate::api::guard::bearer;
 use crate::api::permissions::{Route, route};
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
 use crate::auth::secret::{api_secret, digest};
@@ -39,7 +38,7 @@ pub(crate) const ROUTES: &[Route] = &[
 #[utoipa::path(
     post, path = "/v1/jobs/{name}/hook", tag = "runs",
     params(("name" = String, Path, description = "The workflow"), ProjectWrite),
-    responses((status = 201, body = HookCreated), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = HookCreated)),
 )]
 pub(crate) async fn create_hook(
     State(context): State<Context>,
@@ -69,7 +68,7 @@ pub(crate) async fn create_hook(
 #[utoipa::path(
     delete, path = "/v1/jobs/{name}/hook", tag = "runs",
     params(("name" = String, Path, description = "The workflow"), ProjectWrite, WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn remove_hook(
     State(context): State<Context>,
@@ -114,7 +113,7 @@ fn is_authenticated(
     post, path = "/v1/hooks/{name}", tag = "runs",
     params(("name" = String, Path, description = "The workflow"), ProjectWrite, WriteHeaders),
     request_body(content = Object, description = "Optional"),
-    responses((status = 201, body = RunRow), (status = 200, body = RunSkipped), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = RunRow), (status = 200, body = RunSkipped)),
 )]
 pub(crate) async fn call_hook(
     State(context): State<Context>,

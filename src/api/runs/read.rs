@@ -10,7 +10,6 @@ use crate::api::guard::ProjectScope;
 use crate::api::page;
 use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
-use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ListRuns, ProjectRead};
 use crate::api::view::run::{Ledger, RunRow, RunStatus, ScheduleRow};
 use crate::model::name::{JobId, JobName};
@@ -45,7 +44,7 @@ impl RunFilter {
 /// Runs, newest first. Ended ones expire.
 #[utoipa::path(
     get, path = "/v1/runs", tag = "runs", params(ListRuns),
-    responses((status = 200, body = Page<RunRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<RunRow>)),
 )]
 pub(crate) async fn list_runs(
     State(context): State<Context>,
@@ -80,7 +79,7 @@ pub(crate) async fn list_runs(
 #[utoipa::path(
     get, path = "/v1/runs/{id}", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), ProjectRead),
-    responses((status = 200, body = RunStatus), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = RunStatus)),
 )]
 pub(crate) async fn read_run(
     State(context): State<Context>,
@@ -102,7 +101,7 @@ pub(crate) async fn read_run(
 #[utoipa::path(
     get, path = "/v1/runs/{id}/ledger", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), ProjectRead),
-    responses((status = 200, body = Ledger), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Ledger)),
 )]
 pub(crate) async fn read_ledger(
     State(context): State<Context>,
@@ -122,7 +121,7 @@ pub(crate) async fn read_ledger(
 /// When workflows run next.
 #[utoipa::path(
     get, path = "/v1/schedules", tag = "runs", params(ListRuns),
-    responses((status = 200, body = Page<ScheduleRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ScheduleRow>)),
 )]
 pub(crate) async fn list_schedules(
     State(context): State<Context>,

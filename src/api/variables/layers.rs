@@ -17,7 +17,6 @@ use crate::model::variable::{Layer, Variable, VariablePath};
 use crate::model::work::WorkMeter;
 use crate::state::variables::{VariableChange, VariableEdit, VariableTable};
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{ReadVariable, RollbackVariable, WriteHeaders};
 use crate::view::variable::{Explanation, Revision, Source};
 
@@ -42,7 +41,7 @@ fn revision(one: &Variable) -> Revision {
 #[utoipa::path(
     get, path = "/v1/config/history/{*path}", tag = "variables",
     params(("path" = String, Path, description = "Variable path, for example db/host"), ReadVariable),
-    responses((status = 200, body = Page<Revision>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<Revision>)),
 )]
 pub(crate) async fn read_history(
     State(context): State<Context>,
@@ -61,7 +60,7 @@ pub(crate) async fn read_history(
 #[utoipa::path(
     post, path = "/v1/config/rollback/{*path}", tag = "variables",
     params(("path" = String, Path, description = "Variable path, for example db/host"), RollbackVariable, WriteHeaders),
-    responses((status = 200, body = Revision), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Revision)),
 )]
 pub(crate) async fn roll_back(
     State(context): State<Context>,
@@ -83,7 +82,7 @@ pub(crate) async fn roll_back(
 #[utoipa::path(
     get, path = "/v1/config/explain/{*path}", tag = "variables",
     params(("path" = String, Path, description = "A key, for example db/host"), ReadVariable),
-    responses((status = 200, body = Explanation), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Explanation)),
 )]
 pub(crate) async fn explain(
     State(context): State<Context>,

@@ -18,7 +18,6 @@ use crate::model::variable::{Layer, VariablePath};
 use crate::state::Reply;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{ListVariables, ReadVariable, WriteHeaders, WriteVariable};
 use crate::view::variable::{VariableRow, VariableWritten};
 
@@ -32,7 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// Variables without their values, by project and path.
 #[utoipa::path(
     get, path = "/v1/variables", tag = "variables", params(ListVariables),
-    responses((status = 200, body = Page<VariableRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<VariableRow>)),
 )]
 pub(crate) async fn list_variables(
     State(context): State<Context>,
@@ -83,7 +82,7 @@ pub(crate) async fn list_variables(
 #[utoipa::path(
     get, path = "/v1/variables/{*path}", tag = "variables",
     params(("path" = String, Path, description = "Variable path, for example db/host"), ReadVariable),
-    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")),
 )]
 pub(crate) async fn read_variable(
     State(context): State<Context>,
@@ -119,7 +118,7 @@ fn etag(index: u64) -> HeaderMap {
     put, path = "/v1/variables/{*path}", tag = "variables",
     params(("path" = String, Path, description = "Variable path, for example db/host"), WriteVariable, WriteHeaders),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = VariableWritten), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = VariableWritten)),
 )]
 pub(crate) async fn write_variable(
     State(context): State<Context>,
@@ -152,7 +151,7 @@ pub(crate) async fn write_variable(
 #[utoipa::path(
     delete, path = "/v1/variables/{*path}", tag = "variables",
     params(("path" = String, Path, description = "Variable path, for example db/host"), WriteVariable, WriteHeaders),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn delete_variable(
     State(context): State<Context>,

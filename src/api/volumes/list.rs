@@ -23,7 +23,6 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
 use crate::server::SessionChannels;
 use crate::state::State as ClusterState;
-use crate::view::problem::ProblemDetails;
 use crate::view::volume::{ListVolumes, UnansweredNode, VolumePage, matches_name};
 
 pub(crate) const ROUTES: &[Route] = &[route!(list_volumes, Read, Job, List)];
@@ -89,7 +88,7 @@ pub(super) async fn on_node(
 /// Lists the volumes of the cluster's projects, by node.
 #[utoipa::path(
     get, path = "/v1/volumes", tag = "volumes", params(ListVolumes),
-    responses((status = 200, body = VolumePage), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = VolumePage)),
 )]
 pub(crate) async fn list_volumes(
     State(context): State<Context>,

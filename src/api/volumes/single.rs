@@ -21,7 +21,6 @@ use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ProjectState;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
-use crate::view::problem::ProblemDetails;
 use crate::view::volume::{RemoveVolume, RestoreVolume, SaveVolume, VolumeRestored};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -137,7 +136,7 @@ impl VolumeTarget {
 #[utoipa::path(
     delete, path = "/v1/volumes/{name}", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), RemoveVolume),
-    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 204)),
 )]
 pub(crate) async fn remove_volume(
     State(context): State<Context>,
@@ -158,7 +157,7 @@ pub(crate) async fn remove_volume(
 #[utoipa::path(
     get, path = "/v1/volumes/{name}/archive", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), SaveVolume),
-    responses((status = 200, content_type = "application/gzip"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, content_type = "application/gzip")),
 )]
 pub(crate) async fn save_volume(
     State(context): State<Context>,
@@ -184,7 +183,7 @@ pub(crate) async fn save_volume(
     put, path = "/v1/volumes/{name}/archive", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine, or in a job's file"), RestoreVolume),
     request_body(content = Vec<u8>, content_type = "application/gzip"),
-    responses((status = 200, body = VolumeRestored), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = VolumeRestored)),
 )]
 pub(crate) async fn restore_volume(
     State(context): State<Context>,

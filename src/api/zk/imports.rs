@@ -25,7 +25,6 @@ use crate::model::time::Millis;
 use crate::state::Command;
 use crate::state::znodes::{CONFIG, ZkExisting, ZkImport, ZkImportPhase, ZkImportStep, ZnodeTree};
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{List, Read, WriteHeaders, ZkRowsQuery, ZkTransactionsQuery};
 use crate::view::zk::{ZkImportRow, ZkMerged, ZkStep};
 use crate::zkserver::import::uploader::ChunkUploader;
@@ -45,7 +44,7 @@ const BYTES: &str = "application/octet-stream";
 /// All imports, by name.
 #[utoipa::path(
     get, path = "/v1/zk/imports", tag = "zookeeper", params(List),
-    responses((status = 200, body = Page<ZkImportRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ZkImportRow>)),
 )]
 pub(crate) async fn list_zk_imports(
     State(context): State<Context>,
@@ -65,7 +64,7 @@ pub(crate) async fn list_zk_imports(
 #[utoipa::path(
     get, path = "/v1/zk/imports/{name}", tag = "zookeeper",
     params(("name" = String, Path, description = "The name of the import"), Read),
-    responses((status = 200, body = ZkImportRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkImportRow)),
 )]
 pub(crate) async fn read_zk_import(
     State(context): State<Context>,
@@ -98,7 +97,7 @@ pub(crate) fn is_active(import: &ZkImport) -> bool {
     post, path = "/v1/zk/imports/{name}/steps", tag = "zookeeper",
     params(("name" = String, Path, description = "The name of the import"), WriteHeaders),
     request_body = ZkStep,
-    responses((status = 200, body = ZkImportRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkImportRow)),
 )]
 pub(crate) async fn step_zk_import(
     State(context): State<Context>,
@@ -211,7 +210,7 @@ async fn row(context: &Context, name: &str, of: Option<u64>) -> Result<Json<ZkIm
     post, path = "/v1/zk/imports/{name}/rows", tag = "zookeeper",
     params(("name" = String, Path, description = "The name of the import"), ZkRowsQuery),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = ZkImportRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkImportRow)),
 )]
 pub(crate) async fn add_zk_rows(
     State(context): State<Context>,
@@ -236,7 +235,7 @@ pub(crate) async fn add_zk_rows(
     post, path = "/v1/zk/imports/{name}/transactions", tag = "zookeeper",
     params(("name" = String, Path, description = "The name of the import"), ZkTransactionsQuery, WriteHeaders),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = ZkImportRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkImportRow)),
 )]
 pub(crate) async fn add_zk_transactions(
     State(context): State<Context>,
@@ -261,7 +260,7 @@ pub(crate) async fn add_zk_transactions(
 #[utoipa::path(
     get, path = "/v1/zk/imports/{name}/snapshot", tag = "zookeeper",
     params(("name" = String, Path, description = "The name of the import"), Read),
-    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")),
 )]
 pub(crate) async fn read_zk_import_snapshot(
     State(context): State<Context>,

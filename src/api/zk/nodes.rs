@@ -21,7 +21,6 @@ use crate::limits::ZK_REMOVED_TOGETHER_MAX;
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkReply, ZkRequest};
 use crate::state::{Command, Reply};
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{ListZkChildren, ReadZkNode, RemoveZkNode, WriteHeaders, WriteZkNode};
 use crate::view::zk::{ZkChild, ZkNode, ZkRemoved, ZkWritten};
 
@@ -38,7 +37,7 @@ const BYTES: &str = "application/octet-stream";
 /// `Accept: application/octet-stream`.
 #[utoipa::path(
     get, path = "/v1/zk/node", tag = "zookeeper", params(ReadZkNode),
-    responses((status = 200, body = ZkNode), (status = 200, body = Vec<u8>, content_type = "application/octet-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkNode), (status = 200, body = Vec<u8>, content_type = "application/octet-stream")),
 )]
 pub(crate) async fn read_zk_node(
     State(context): State<Context>,
@@ -67,7 +66,7 @@ pub(crate) async fn read_zk_node(
 /// The children of a znode, by name.
 #[utoipa::path(
     get, path = "/v1/zk/children", tag = "zookeeper", params(ListZkChildren),
-    responses((status = 200, body = Page<ZkChild>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ZkChild>)),
 )]
 pub(crate) async fn list_zk_children(
     State(context): State<Context>,
@@ -91,7 +90,7 @@ pub(crate) async fn list_zk_children(
 #[utoipa::path(
     put, path = "/v1/zk/node", tag = "zookeeper", params(WriteZkNode, WriteHeaders),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = ZkWritten), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkWritten)),
 )]
 pub(crate) async fn write_zk_node(
     State(context): State<Context>,
@@ -134,7 +133,7 @@ pub(crate) async fn write_zk_node(
 /// Takes no Idempotency-Key with `?recursive=true`.
 #[utoipa::path(
     delete, path = "/v1/zk/node", tag = "zookeeper", params(RemoveZkNode, WriteHeaders),
-    responses((status = 200, body = ZkRemoved), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkRemoved)),
 )]
 pub(crate) async fn remove_zk_node(
     State(context): State<Context>,

@@ -14,7 +14,6 @@ use crate::jute::op::ErrorCode;
 use crate::state::znodes::{ZkBatch, ZkRequest};
 use crate::state::{Command, Reply};
 use crate::view::Page;
-use crate::view::problem::ProblemDetails;
 use crate::view::query::ListZkSessions;
 use crate::view::zk::ZkSession;
 
@@ -26,7 +25,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// The sessions by ID, those that a restore has revoked first.
 #[utoipa::path(
     get, path = "/v1/zk/sessions", tag = "zookeeper", params(ListZkSessions),
-    responses((status = 200, body = Page<ZkSession>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ZkSession>)),
 )]
 pub(crate) async fn list_zk_sessions(
     State(context): State<Context>,
@@ -50,7 +49,7 @@ pub(crate) async fn list_zk_sessions(
 #[utoipa::path(
     delete, path = "/v1/zk/sessions/{id}", tag = "zookeeper",
     params(("id" = String, Path, description = "The session's ID, for example 0x1f")),
-    responses((status = 200, body = ZkSession), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkSession)),
 )]
 pub(crate) async fn end_zk_session(
     State(context): State<Context>,

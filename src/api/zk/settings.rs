@@ -14,7 +14,6 @@ use crate::jute::op::EphemeralOwner;
 use crate::jute::path;
 use crate::limits::ZK_LISTED_IDENTITIES_MAX;
 use crate::state::znodes::{ZkImportPhase, ZnodeTree};
-use crate::view::problem::ProblemDetails;
 use crate::view::query::Read;
 use crate::view::zk_settings::{ZkContents, ZkServer, ZkServers, ZkSettings, ZkSource};
 use crate::zookeeper::config::{Config, FourLetterAllowlist};
@@ -63,7 +62,7 @@ fn settings(config: &Config) -> ZkSettings {
 /// All servers, each with the settings that its ZooKeeper endpoint runs with.
 #[utoipa::path(
     get, path = "/v1/zk/servers", tag = "zookeeper",
-    responses((status = 200, body = ZkServers), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkServers)),
 )]
 pub(crate) async fn list_zk_servers(
     State(context): State<Context>,
@@ -85,7 +84,7 @@ pub(crate) async fn list_zk_servers(
 #[utoipa::path(
     get, path = "/v1/zk/imports/{name}/source", tag = "zookeeper",
     params(("name" = String, Path, description = "The name of the import"), Read),
-    responses((status = 200, body = ZkSource), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkSource)),
 )]
 pub(crate) async fn read_zk_import_source(
     State(context): State<Context>,

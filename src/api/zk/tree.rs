@@ -12,7 +12,6 @@ use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::from_writer;
 use crate::limits::{ZK_TREE_ROWS, ZK_TREE_ROWS_MAX};
 use crate::state::znodes::ZnodeTree;
-use crate::view::problem::ProblemDetails;
 use crate::view::query::{DumpZk, Read, ReadZkTree};
 use crate::view::zk::{ZkNode, ZkSummary, ZkTree, ZkTreeRow};
 
@@ -25,7 +24,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// A summary of the whole tree: number of znodes, size, digest.
 #[utoipa::path(
     get, path = "/v1/zk/summary", tag = "zookeeper", params(Read),
-    responses((status = 200, body = ZkSummary), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkSummary)),
 )]
 pub(crate) async fn read_zk_summary(
     State(context): State<Context>,
@@ -38,7 +37,7 @@ pub(crate) async fn read_zk_summary(
 /// The upper levels of the tree, with the number and size of the znodes below each.
 #[utoipa::path(
     get, path = "/v1/zk/tree", tag = "zookeeper", params(ReadZkTree),
-    responses((status = 200, body = ZkTree), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkTree)),
 )]
 pub(crate) async fn read_zk_tree(
     State(context): State<Context>,
@@ -106,7 +105,7 @@ fn upper_part(tree: &ZnodeTree, top: &str, depth: u32, limit: usize) -> ZkTree {
 /// consistent snapshot.
 #[utoipa::path(
     get, path = "/v1/zk/dump", tag = "zookeeper", params(DumpZk),
-    responses((status = 200, body = ZkNode, content_type = "application/x-ndjson"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkNode, content_type = "application/x-ndjson")),
 )]
 pub(crate) async fn dump_zk(
     State(context): State<Context>,

@@ -14,7 +14,6 @@ use crate::state;
 use crate::view::Page;
 use crate::view::migration::problem;
 use crate::view::next_step::NextStep;
-use crate::view::problem::ProblemDetails;
 use crate::view::zk::ZkWarning;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -25,7 +24,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// What needs a person; nothing for a caller without `read:znode`.
 #[utoipa::path(
     get, path = "/v1/zk/warnings", tag = "zookeeper",
-    responses((status = 200, body = Page<ZkWarning>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = Page<ZkWarning>)),
 )]
 pub(crate) async fn list_zk_warnings(
     State(context): State<Context>,

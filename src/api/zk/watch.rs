@@ -21,7 +21,6 @@ use crate::consensus::View;
 use crate::jute::path;
 use crate::limits::{EVENT_QUEUE_MAX, ZK_CHANGES_KEPT};
 use crate::state::znodes::{ZnodeChangeKind, ZnodeTree};
-use crate::view::problem::ProblemDetails;
 use crate::view::query::WatchZk;
 use crate::view::zk::ZkChange;
 
@@ -32,7 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(watch_zk, Read, Znode, Cluster)];
 /// response is 410.
 #[utoipa::path(
     get, path = "/v1/zk/watch", tag = "zookeeper", params(WatchZk),
-    responses((status = 200, body = ZkChange, content_type = "text/event-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 200, body = ZkChange, content_type = "text/event-stream")),
 )]
 pub(crate) async fn watch_zk(
     State(context): State<Context>,
