@@ -122,10 +122,10 @@ impl ContextParts {
         Self {
             consensus: vault.consensus().clone(),
             work: WorkQueues::new(vault.consensus().env().offload),
+            issuers: Issuers::new(vault.consensus().env().egress.clone()),
             vault,
             rates: ApiRateLimiter::default(),
             upgrades: None,
-            issuers: Issuers::default(),
             agents,
             history: None,
             files: None,

@@ -20,7 +20,6 @@ use crate::model::issuer::{AuthMethod, Issuer, OidcProvider};
 use crate::model::name::IssuerName;
 use crate::model::role::is_plain;
 use crate::model::time::Millis;
-use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::VaultError;
 use crate::state::roles::RoleChange;
 
@@ -93,7 +92,7 @@ pub(crate) async fn put_issuer(
     caller.needs_all("an issuer can name anybody, which includes")?;
     let mut proof = proof(&ask)?;
     if let AuthMethod::Oidc(provider) = &mut proof {
-        let url = Issuers::check(provider).await;
+        let url = context.issuers.check(provider).await;
         provider.url = url.map_err(|why| Problem::invalid(format!("url: {why}")))?;
         if let Some(secret) = &ask.client_secret {
             let sealed = context.vault.current().await?.seal_client(&name, secret);

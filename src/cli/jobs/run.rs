@@ -239,7 +239,7 @@ async fn scheduled(
 
 fn print_files(files: &[JobFile], context: &Context) -> Outcome {
     let jobs: Vec<_> = files.iter().flat_map(|file| &file.jobs).map(writer::with_secrets).collect();
-    let texts = jobs.iter().map(yaml).collect::<Result<Vec<_>, _>>()?;
+    let texts = jobs.iter().map(|file| yaml(file)).collect::<Result<Vec<_>, _>>()?;
     context.output.value(&jobs, || texts.join("---\n"))?;
     Ok(Exit::DONE)
 }
