@@ -26,9 +26,11 @@ use super::access::ClusterCredentials;
 use super::administrator::request_once;
 use super::cluster::{Cluster, RPC, directory, server_addr, server_ip};
 use super::convergence::{Divergence, converged};
+use super::disk::MEMORY_DIR;
 use super::kernel::HostId;
 use super::machine::SimMachine;
 use super::marathon;
+use super::pipeline::Pipeline;
 use super::random::{below, between};
 use super::releases::releases;
 use super::tenants::tenants;
@@ -95,6 +97,7 @@ pub struct Fleet {
     nodes: Vec<SimNode>,
     user: HostId,
     user_state: UserState,
+    pipeline: Pipeline,
     next: Duration,
     next_check: Duration,
     recoveries: Vec<(Duration, NodeRecovery)>,
@@ -129,10 +132,10 @@ async fn join(
 impl Fleet {
     /// Starts all agents and the user.
     pub fn start(cluster: &mut Cluster) -> Self {
-        let dir = directory();
+        let (dir, pipeline) = (directory(), Pipeline::default());
         let node = |number: u64| SimNode {
             host: cluster.kernel.host(host_name(number).as_str(), [10, 0, 1, number as u8 + 1]),
-            machine: SimMachine::default(),
+            machine: SimMachine::new(pipeline.clone()),
             dir: dir.path().join(host_name(number).as_str()),
         };
         let nodes: Vec<SimNode> = (0..HOSTS).map(node).collect();
@@ -142,6 +145,7 @@ impl Fleet {
             nodes,
             user,
             user_state: UserState::default(),
+            pipeline,
             next: now,
             next_check: now,
             recoveries: Vec::new(),
@@ -157,8 +161,13 @@ impl Fleet {
         let tenants = tenants(api.clone(), cluster.servers.len(), fleet.user_state.clone());
         let releases = releases(api.clone(), cluster.servers.len(), fleet.user_state.clone());
         let apps = marathon::client(api.clone(), cluster.servers.len(), fleet.user_state.clone());
+        let pipeline = fleet.pipeline.clone().user(
+            api.clone(),
+            cluster.servers.len(),
+            fleet.user_state.clone(),
+        );
         let user = user::user(api, cluster.servers.len(), fleet.user_state.clone());
-        let user = async { tokio::join!(biased; user, tenants, releases, apps).0 };
+        let user = async { tokio::join!(biased; user, tenants, releases, apps, pipeline).0 };
         cluster.kernel.start(fleet.user, user);
         fleet
     }
@@ -174,6 +183,7 @@ impl Fleet {
                 .into(),
             runtime: agent::RuntimeChoice::Docker,
             address: ip.to_string(),
+            secrets_dir: Some(node.dir.join(MEMORY_DIR)),
             port_range: (20_000, 20_100),
             resources: ResourceOverrides {
                 cpu_milli: Some(4000),
@@ -293,6 +303,7 @@ impl Fleet {
                 self.record(cluster, if disk { "machine lost" } else { "machine off" }, victim);
                 cluster.kernel.end(host, true);
                 self.nodes[victim].machine.lose_power(disk);
+                let _ = std::fs::remove_dir_all(self.nodes[victim].dir.join(MEMORY_DIR));
                 if disk {
                     // The agent begins anew, as another one of that name.
                     let _ = std::fs::remove_dir_all(&self.nodes[victim].dir);
@@ -406,6 +417,7 @@ impl Fleet {
     /// Checks that both the state and the machines match what was requested.
     fn check_converged(&self, state: &State) -> Result<(), Divergence> {
         converged(state)?;
+        self.pipeline.check_ended(state)?;
         self.user_state.check(state);
         for (number, node) in self.nodes.iter().enumerate() {
             let name = host_name(number as u64);
@@ -444,6 +456,7 @@ impl Fleet {
         let invariants = cluster.invariants();
         counts.extend(invariants.jobs().stops.clone());
         let state = invariants.jobs().state();
+        counts.extend(self.pipeline.check(state.unwrap(), cluster));
         let deployments = state.and_then(|state| state.deployments().map(|of| of.id.0).max());
         counts.insert("deployments", deployments.unwrap_or_default());
         let runs = state.into_iter().flat_map(|state| state.runs().all());

@@ -11,6 +11,7 @@ use orch::auth::config::Config as Security;
 use orch::auth::secret::JoinSecret;
 use orch::config::{ConsensusSettings, ServerPart};
 use orch::consensus::{self, ApplyObserver, Consensus, Storage, Tuning};
+use orch::env::Env;
 use orch::jute::op::EphemeralOwner;
 use orch::model::access::MemberRole;
 use orch::model::time::Millis;
@@ -83,8 +84,11 @@ pub struct Cluster {
     invariants: Arc<Mutex<Invariants>>,
     /// The credentials of clients, once a cluster with certificates is bootstrapped.
     pub access: Option<ClusterCredentials>,
-    /// With certificates: where servers keep them, and their keyrings.
-    dir: Option<tempfile::TempDir>,
+    is_secure: bool,
+    /// Whether any server has lost its disk.
+    pub has_lost_disk: bool,
+    /// Where servers keep their certificates, keyrings and the files of steps.
+    dir: tempfile::TempDir,
 }
 
 /// A directory for the files of hosts. In memory: they fsync every file, and a simulation has many.
@@ -122,7 +126,7 @@ pub fn server_addr(number: usize, port: u16) -> SocketAddr {
     SocketAddr::from((server_ip(number), port))
 }
 
-fn part(number: usize, join: Vec<String>) -> ServerPart {
+fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
     let (api_addr, rpc_addr) = (server_addr(number, API), server_addr(number, RPC));
     ServerPart {
         api_addr,
@@ -139,8 +143,7 @@ fn part(number: usize, join: Vec<String>) -> ServerPart {
         audit: Default::default(),
         allow_upgrade: false,
         consensus: ConsensusSettings {
-            // Nothing is kept there.
-            data_dir: PathBuf::from("/nowhere"),
+            data_dir,
             name: format!("s{}", number + 1).parse().unwrap(),
             rpc_addr: rpc_addr.to_string(),
             api_addr: api_addr.to_string(),
@@ -178,7 +181,7 @@ async fn serve(
     storage: Storage,
     tuning: Tuning,
     part: ServerPart,
-    env: orch::env::Env,
+    env: Env,
     incarnation: Arc<Incarnation>,
 ) -> Result<(), NodeError> {
     let metrics = Metrics::new()?;
@@ -209,7 +212,6 @@ impl Cluster {
         let all: Vec<ServerHost> = hosts.collect();
         let start_counts = StartCounts::new(servers);
         let (damaged, invariants) = (None, Arc::default());
-        let (access, dir) = (None, is_secure.then(directory));
         Self {
             kernel,
             servers: all,
@@ -218,8 +220,10 @@ impl Cluster {
             damaged,
             format: FORMAT,
             invariants,
-            access,
-            dir,
+            access: None,
+            is_secure,
+            has_lost_disk: false,
+            dir: directory(),
         }
     }
 
@@ -228,9 +232,8 @@ impl Cluster {
         Client::new(self.kernel.env(host).net, self.access.clone())
     }
 
-    /// Where a server keeps its certificates, if it has any.
-    fn data_dir(&self, number: usize) -> Option<PathBuf> {
-        Some(self.dir.as_ref()?.path().join(format!("s{}", number + 1)))
+    fn data_dir(&self, number: usize) -> PathBuf {
+        self.dir.path().join(format!("s{}", number + 1))
     }
 
     /// What must hold.
@@ -245,7 +248,8 @@ impl Cluster {
             self.until("the servers to be one cluster", Duration::from_secs(60), |cluster| {
                 cluster.servers[number].incarnation.consensus.get().is_some()
             });
-            if let Some(dir) = self.data_dir(number).filter(|_| number == 0) {
+            if self.is_secure && number == 0 {
+                let dir = self.data_dir(number);
                 self.until("admin.token to be valid", Duration::from_secs(60), |cluster| {
                     cluster.read(|state| state.access().tokens().next().is_some())
                 });
@@ -269,16 +273,17 @@ impl Cluster {
         let joins = number > 0 || self.start_counts.of(number) > 0;
         self.start_counts.0[number].fetch_add(1, Ordering::Relaxed);
         let join = others.filter(|_| joins).map(|other| server_addr(other, RPC).to_string());
-        let mut part = part(number, join.collect());
         let tuning = tuning(self.format);
-        if let Some(dir) = self.data_dir(number) {
+        let dir = self.data_dir(number);
+        std::fs::create_dir_all(&dir).unwrap();
+        let mut part = part(number, dir.clone(), join.collect());
+        if self.is_secure {
             let token = &mut self.servers[number].token;
             if !dir.join("signer").exists() {
                 *token = self.access.as_ref().map(|access| access.join_token(MemberRole::Server));
             }
             let (token, servers) = (token.clone(), part.consensus.join.clone());
             part.security = Some(Security { token, servers, ..Security::default() });
-            part.consensus.data_dir = dir;
         }
         let server = &mut self.servers[number];
         server.incarnation = Arc::default();
@@ -288,7 +293,7 @@ impl Cluster {
             invariants.lock().unwrap().applied(number, index, state);
         });
         let (storage, incarnation) = (server.disk.open(observer), server.incarnation.clone());
-        let env = self.kernel.env(server.host);
+        let env = Env { file_systems: server.disk.file_systems(), ..self.kernel.env(server.host) };
         self.trace.log(format_args!("s{} starts", number + 1));
         self.invariants.lock().unwrap().starts(number);
         self.kernel.start(server.host, async move {
@@ -316,7 +321,9 @@ impl Cluster {
         }
         self.servers[number].disk = Disk::default();
         self.servers[number].absent = true;
-        if let Some(dir) = self.data_dir(number).filter(|dir| dir.exists()) {
+        self.has_lost_disk = true;
+        let dir = self.data_dir(number);
+        if dir.exists() {
             std::fs::remove_dir_all(dir).unwrap();
         }
     }

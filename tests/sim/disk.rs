@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,10 +14,14 @@ use orch::consensus::log_disk::{LoadedLog, LogDisk, LogJob, LogOp, ServerIdentit
 use orch::consensus::log_store::LogOpenError;
 use orch::consensus::types::{Entry, LogId, Vote};
 use orch::consensus::{ApplyObserver, Storage};
+use orch::env::disk::{FileSystems, SharedFileSystems};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::random::below;
+
+/// The directory of a node that stands for a tmpfs: a power failure empties it.
+pub const MEMORY_DIR: &str = "run";
 
 /// A server's disk, which outlives its process; clones share it.
 #[derive(Clone, Default)]
@@ -89,6 +93,11 @@ impl Disk {
             directory: Arc::new(mounted()),
             observer,
         })
+    }
+
+    /// For the files beside the log and the snapshots.
+    pub fn file_systems(&self) -> SharedFileSystems {
+        Arc::new(MountedDisk(self.clone()))
     }
 
     /// The process ends. Its writes survive, unless the power fails too.
@@ -181,6 +190,16 @@ struct MountedDisk(Disk);
 impl fmt::Debug for MountedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Mounted")
+    }
+}
+
+impl FileSystems for MountedDisk {
+    fn available_bytes(&self, _: &Path) -> io::Result<u64> {
+        Ok(if self.0.lock().full { 0 } else { u64::MAX })
+    }
+
+    fn is_in_memory(&self, dir: &Path) -> bool {
+        dir.ends_with(MEMORY_DIR)
     }
 }
 

@@ -14,7 +14,9 @@ use orch::model::time::Timestamp;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
+use super::disk::Disk;
 use super::network::SimNetwork;
+use super::outside::Outside;
 use super::watchdog;
 
 /// A runtime with paused time.
@@ -120,6 +122,7 @@ pub struct Kernel {
     /// Since the beginning.
     pub now: Duration,
     pub network: SimNetwork,
+    pub outside: Arc<Outside>,
     hosts: Vec<Host>,
 }
 
@@ -168,7 +171,14 @@ impl Kernel {
         let host = &self.hosts[id.0];
         let net = self.network.of(host.ip);
         let clock = host.clock.clone();
-        Env { clock, members: net.clone(), net, offload: Offload::Inline }
+        Env {
+            clock,
+            members: net.clone(),
+            net,
+            egress: self.outside.clone(),
+            file_systems: Disk::default().file_systems(),
+            offload: Offload::Inline,
+        }
     }
 
     /// Starts a process on a host that is down.

@@ -21,13 +21,15 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::kernel::with_context;
+use super::pipeline::{ARTIFACT, Pipeline, artifact_of};
 
 /// A command with this word fails before it is healthy.
 pub const FAILS: &str = "fail";
 /// A command with this word and a number succeeds after so many milliseconds.
 pub const WORKS: &str = "work";
-/// A task reports this environment variable as its output.
+/// A step reports this environment variable as its output.
 pub const OWNER: &str = "owner";
+const WORKING_DIR: &str = "/work";
 /// Interval of checks for changed tasks.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -36,7 +38,7 @@ fn up_to(millis: u64) -> Duration {
 }
 
 /// The tasks of a machine, with or without an agent. Clones share them.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct SimMachine(Arc<Mutex<MachineState>>);
 
 #[derive(Debug, Default)]
@@ -48,6 +50,7 @@ struct MachineState {
     /// No more random failures.
     is_calm: bool,
     failed: u64,
+    pipeline: Pipeline,
 }
 
 /// A task that was started.
@@ -70,7 +73,6 @@ pub struct SimTask {
     done_at: Option<Duration>,
     /// When it exits, once it was asked to stop.
     ends_at: Option<Duration>,
-    outputs: BTreeMap<String, String>,
 }
 
 impl SimTask {
@@ -83,6 +85,10 @@ impl SimTask {
 }
 
 impl SimMachine {
+    pub fn new(pipeline: Pipeline) -> Self {
+        Self(Arc::new(Mutex::new(MachineState { pipeline, ..MachineState::default() })))
+    }
+
     fn lock(&self) -> MutexGuard<'_, MachineState> {
         self.0.lock().unwrap()
     }
@@ -148,7 +154,8 @@ impl MachineState {
         self.handles += 1;
         let handle = format!("m{}", self.handles);
         let well_at = now + Duration::from_millis(1) + up_to(1500);
-        let is_bad = order.spec.command.iter().any(|word| word == FAILS);
+        let is_bad =
+            !self.pipeline.run_task(order) || order.spec.command.iter().any(|word| word == FAILS);
         let fails_at = match clock::random() % 20 {
             // Before it is well: otherwise chance could make its version one to go back to.
             _ if is_bad => Some(now + (well_at - now) / 2),
@@ -160,7 +167,11 @@ impl MachineState {
         self.failed += u64::from(fails_at.is_some());
         let work = order.spec.command.iter().skip_while(|word| *word != WORKS).nth(1);
         let work = work.and_then(|millis| millis.parse().ok()).map(Duration::from_millis);
-        let output = order.spec.environment.get(OWNER);
+        if let (Some(file), Some(value)) =
+            (order.environment.get("ORCH_OUTPUT"), order.spec.environment.get(OWNER))
+        {
+            std::fs::write(file, format!("{OWNER}={value}\n")).unwrap();
+        }
         let task = SimTask {
             job: order.job.clone(),
             index: order.index,
@@ -171,9 +182,8 @@ impl MachineState {
             started_at,
             healthy_at: well_at,
             fails_at,
-            done_at: work.map(|length| now + length),
+            done_at: work.filter(|_| !is_bad).map(|length| now + length),
             ends_at: None,
-            outputs: output.map(|value| (OWNER.to_owned(), value.clone())).into_iter().collect(),
         };
         self.known.insert(order.key.clone(), task);
         handle
@@ -351,11 +361,7 @@ impl Runtime for SimEngine {
             let Ok(task) = tasks.get(key, handle) else { return Ok(TaskCondition::Absent) };
             Ok(match task.exit(now) {
                 None => TaskCondition::Running { started_at: Some(task.started_at) },
-                Some(code) => TaskCondition::Ended(TaskExit {
-                    code,
-                    outputs: task.outputs.clone(),
-                    ..TaskExit::default()
-                }),
+                Some(code) => TaskCondition::Ended(TaskExit { code, ..TaskExit::default() }),
             })
         })
     }
@@ -371,7 +377,7 @@ impl Runtime for SimEngine {
     }
 
     fn working_dir<'a>(&'a self, _key: &'a TaskKey, _handle: &'a str) -> RuntimeFuture<'a, String> {
-        refused()
+        Box::pin(async { Ok(WORKING_DIR.to_owned()) })
     }
 
     /// Every command reports whether the task is healthy.
@@ -405,14 +411,29 @@ impl Runtime for SimEngine {
         refused()
     }
 
+    /// Every task has one file, with a content of its own.
     fn read_files<'a>(
         &'a self,
-        _key: &'a TaskKey,
-        _handle: &'a str,
-        _path: &'a str,
-        _output: mpsc::Sender<ExecOutput>,
+        key: &'a TaskKey,
+        handle: &'a str,
+        path: &'a str,
+        output: mpsc::Sender<ExecOutput>,
     ) -> RuntimeFuture<'a, ()> {
-        refused()
+        Box::pin(async move {
+            assert_eq!(path, format!("{WORKING_DIR}/{ARTIFACT}"));
+            self.machine.lock().get(key, handle)?;
+            let (content, mut header) = (artifact_of(key.alloc), tar::Header::new_gnu());
+            header.set_size(content.len() as u64);
+            header.set_mode(0o644);
+            let mut archive = tar::Builder::new(Vec::new());
+            archive.append_data(&mut header, ARTIFACT, content.as_bytes()).unwrap();
+            for chunk in archive.into_inner().unwrap().chunks(32 << 10) {
+                sleep(up_to(50)).await;
+                let sent = output.send(ExecOutput::Stdout(chunk.to_vec().into())).await;
+                sent.map_err(|_| RuntimeError::Cancelled)?;
+            }
+            Ok(())
+        })
     }
 
     fn write_files<'a>(

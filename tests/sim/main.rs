@@ -25,6 +25,8 @@ mod marathon;
 mod migration;
 mod nemesis;
 mod operator;
+mod outside;
+mod pipeline;
 mod registers;
 mod releases;
 mod restores;
@@ -244,6 +246,7 @@ impl TotalCounts {
             .into_iter()
             .chain(agents::EXPECTED)
             .chain(administrator::EXPECTED)
+            .chain(pipeline::EXPECTED)
             .chain(rare);
         expected.find(|what| self.0.get(*what).is_none_or(|count| *count == 0))
     }

@@ -1,0 +1,66 @@
+//! The world outside the cluster: a webhook that is slow, and sometimes fails or does not answer.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use orch::env::egress::{Egress, EgressClient, EgressError, EgressRequest, EgressResponse};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::random::{below, between};
+
+pub const WEBHOOK: &str = "https://chat.example/hook";
+/// How often one message fails at most: less often than a server tries.
+const FAILURES_MAX: u64 = 2;
+
+#[derive(Debug, Default)]
+pub struct Outside {
+    accepted: Mutex<Vec<Value>>,
+    /// By message.
+    failures: Mutex<BTreeMap<Bytes, u64>>,
+}
+
+impl Outside {
+    /// The messages that the webhook has accepted.
+    pub fn accepted(&self) -> Vec<Value> {
+        self.accepted.lock().unwrap().clone()
+    }
+
+    pub fn failures(&self) -> u64 {
+        self.failures.lock().unwrap().values().sum()
+    }
+
+    fn accept(&self, message: Bytes) -> bool {
+        let mut failures = self.failures.lock().unwrap();
+        let failures = failures.entry(message.clone()).or_default();
+        if *failures < FAILURES_MAX && below(3) == 0 {
+            *failures += 1;
+            return false;
+        }
+        self.accepted.lock().unwrap().push(serde_json::from_slice(&message).unwrap());
+        true
+    }
+}
+
+impl Egress for Outside {
+    fn send<'a>(
+        &'a self,
+        _: &'a EgressClient,
+        request: EgressRequest,
+    ) -> BoxFuture<'a, Result<EgressResponse, EgressError>> {
+        Box::pin(async move {
+            assert_eq!((request.method.as_str(), request.url.as_str()), ("POST", WEBHOOK));
+            sleep(between(1, 500)).await;
+            let is_accepted = self.accept(request.body.unwrap());
+            if !is_accepted && below(4) == 0 {
+                sleep(request.timeout.unwrap()).await;
+                return Err(EgressError::Failed("operation timed out".to_owned()));
+            }
+            sleep(between(1, 500)).await;
+            let response = http::Response::builder().status(if is_accepted { 200 } else { 503 });
+            Ok(EgressResponse::new(response.body("").unwrap()))
+        })
+    }
+}
