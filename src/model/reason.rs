@@ -251,6 +251,10 @@ reasons! {
     // Projects
     /// It has reserved more than its new maximum.
     "over_quota" => OverQuota { measure: Measure, reserved: u64, max: u64 },
+    /// One of its jobs keeps the earlier value of a variable.
+    "variable_not_applied" => VariableNotApplied {
+        job: Box<JobId>, path: Box<str>, cause: Box<Reason>
+    },
     /// It has claimed a name.
     "name_claimed" => NameClaimed { name: Box<str> },
     /// It has released a name.

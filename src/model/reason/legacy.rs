@@ -202,6 +202,9 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
             measure.format_amount(*reserved),
             measure.format_amount(*max)
         ),
+        Reason::VariableNotApplied { job, path, cause } => {
+            format!("job {job} keeps its earlier value of {path}: {}", nested(cause))
+        }
         Reason::CopyDiffers { difference } => {
             format!("the copy differs from the source: {difference}")
         }

@@ -8,6 +8,7 @@ use super::VariableTable;
 use crate::model::configuration::PathSet;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::model::variable::{Layer, Variable, VariableKey};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
@@ -179,7 +180,11 @@ impl ApplyContext<'_> {
                 // The job was submitted between the check of the variable and its change.
                 Err(why) if earlier().is_ok() => {
                     let (project, path) = (id.project.clone(), &key.1);
-                    let message = format!("job {id} keeps its earlier value of {path}: {why}");
+                    let message = Reason::VariableNotApplied {
+                        job: id.clone().into(),
+                        path: path.as_str().into(),
+                        cause: Box::new(why.into()),
+                    };
                     let change = crate::state::ProjectEvent::Changed;
                     self.emit(Event::ProjectChanged { project, change, message });
                 }
