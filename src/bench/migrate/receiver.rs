@@ -17,8 +17,8 @@ use crate::net::OsNet;
 use crate::observe::metrics::Metrics;
 use crate::state::znodes::{ZkImportPhase, ZkImportStatus, ZkImportStep};
 use crate::state::{Command, Request};
-use crate::zkserver::import::LiveMigration;
 use crate::view::reason::Render;
+use crate::zkserver::import::LiveMigration;
 use crate::zookeeper::observer::{Event, ids};
 use orch_migrate::zookeeper::link::LiveSource;
 

@@ -1,6 +1,6 @@
 //! Measurements: pages of tasks, what agents and servers send, and lines with fields.
 
-use orch::agent::{field_matches, measure};
+use orch::agent::{field_matches, measurements};
 use orch::limits::SCRAPE_SERIES_MAX;
 use orch::series::{SampleBatch, SeriesSet};
 
@@ -8,7 +8,7 @@ use orch::series::{SampleBatch, SeriesSet};
 pub fn feed(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else { return };
     match choice % 4 {
-        0 => match measure::parse(&String::from_utf8_lossy(data)) {
+        0 => match measurements::parse(&String::from_utf8_lossy(data)) {
             Ok(samples) => assert!(samples.len() <= SCRAPE_SERIES_MAX),
             Err(error) => assert!(!error.is_empty() && error.len() < 1000, "{error}"),
         },
