@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::model::allocation::{AllocReport, AllocStatus, TaskState};
 use crate::model::name::{AllocId, TaskName};
+use crate::model::reason::legacy;
 use crate::model::time::{Millis, Timestamp};
 
 /// Number of lines per allocation that are logged before the rate limit applies.
@@ -127,11 +128,11 @@ fn format_alloc_end(report: &AllocReport) -> String {
 /// Why a task ended, or could not be started.
 fn format_task_end(task: &TaskState) -> String {
     let error = task.error.as_str();
-    let says_how =
-        ["could not", "code", "signal", "memory"].iter().any(|word| error.contains(word));
     match task.exit_code {
-        _ if error.starts_with("could not") => error.to_owned(),
-        Some(code) if !says_how => format!("ended: {error} (exit code {code})"),
+        _ if legacy::is_start_failure(error) => error.to_owned(),
+        Some(code) if !legacy::has_exit_status(error) => {
+            format!("ended: {error} (exit code {code})")
+        }
         _ => format!("ended: {error}"),
     }
 }

@@ -287,7 +287,9 @@ impl Net for TokenNet {
                     Ok(stream)
                 }
                 Ok(Err(error)) => {
-                    let foreign = error.to_string().contains(WRONG_CLUSTER);
+                    let cause =
+                        error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+                    let foreign = cause == Some(&wrong_cluster());
                     let error = with_remedy(error);
                     let kind = if foreign { io::ErrorKind::PermissionDenied } else { error.kind() };
                     Err(io::Error::new(kind, error.to_string()))
@@ -298,7 +300,9 @@ impl Net for TokenNet {
     }
 }
 
-const WRONG_CLUSTER: &str = "the join token is for another cluster than this server's";
+fn wrong_cluster() -> rustls::Error {
+    rustls::Error::General("the join token is for another cluster than this server's".to_owned())
+}
 
 /// Accepts a server whose certificate comes from the authority that a join token names.
 #[derive(Debug)]
@@ -316,7 +320,7 @@ impl ServerCertVerifier for TokenVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let root = intermediates.iter().find(|certificate| digest(certificate) == self.authority);
-        let root = root.ok_or_else(|| rustls::Error::General(WRONG_CLUSTER.to_owned()))?;
+        let root = root.ok_or_else(wrong_cluster)?;
         let verifier = verifier(&[root.clone().into_owned()])
             .map_err(|error| rustls::Error::General(error.to_string()))?;
         verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)

@@ -15,7 +15,7 @@ pub(super) fn documents(text: &str, report: &mut Diagnostics) -> Vec<Node> {
             ..Position::START
         };
         let message = format!("not valid JSON: {error}");
-        report.add(at, "", message.split(" at line ").next().unwrap_or_default());
+        report.add_syntax_error(at, message.split(" at line ").next().unwrap_or_default());
         return Vec::new();
     }
     yaml::documents(text, report)

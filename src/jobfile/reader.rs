@@ -33,6 +33,8 @@ pub(super) struct Diagnostics {
     /// follow from it.
     pub(super) budget: ExpansionBudget,
     is_closed: bool,
+    /// Indexes of the problems that a parser has reported.
+    syntax_errors: Vec<usize>,
     /// The constraints with a regular expression, each of which is compiled once.
     pub(super) patterns: std::collections::BTreeMap<String, Result<Constraint, String>>,
 }
@@ -44,6 +46,12 @@ impl Diagnostics {
 
     pub(super) fn add(&mut self, at: Position, field: &str, message: impl Into<String>) {
         self.add_with(at, || (field.to_owned(), message.into()));
+    }
+
+    pub(super) fn add_syntax_error(&mut self, at: Position, message: &str) {
+        let before = self.problems.len();
+        self.add(at, "", message);
+        self.syntax_errors.extend(before..self.problems.len());
     }
 
     /// Like [`add`](Self::add), for a field and a message that are costly to build: `describe` is
@@ -89,9 +97,10 @@ impl Diagnostics {
     pub(super) fn explain_spaces(&mut self, file: u16, text: &str) {
         let lines = text.lines().zip(1_u32..).filter(|(line, _)| line.contains('\u{a0}'));
         let lines: Vec<u32> = lines.map(|(_, number)| number).collect();
-        for problem in self.problems.iter_mut().filter(|problem| problem.file == file) {
+        for index in &self.syntax_errors {
+            let Some(problem) = self.problems.get_mut(*index) else { continue };
             let last = lines[..lines.partition_point(|line| *line <= problem.line)].last();
-            if let Some(line) = last.filter(|_| problem.message.starts_with("not valid ")) {
+            if let Some(line) = last.filter(|_| problem.file == file) {
                 problem.message.push_str(&format!(
                     "; line {line} has a no-break space, as in text from a web page: replace it"
                 ));

@@ -20,7 +20,7 @@ pub(super) fn document(text: &str, report: &mut Diagnostics) -> Option<Node> {
     let (table, errors) = DeTable::parse_recoverable(text);
     for error in &errors {
         let at = error.span().map_or(Position::default(), |span| lines.position(span.start));
-        report.add(at, "", format!("not valid TOML: {}", error.message()));
+        report.add_syntax_error(at, &format!("not valid TOML: {}", error.message()));
     }
     if !errors.is_empty() {
         return None;

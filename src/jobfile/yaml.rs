@@ -82,7 +82,7 @@ impl<'t> YamlTreeBuilder<'t, '_> {
             Some(Ok(event)) => Ok(Some(event)),
             Some(Err(error)) => {
                 let message = format!("not valid YAML: {}", error.info());
-                self.report.add(marker_position(*error.marker()), "", message);
+                self.report.add_syntax_error(marker_position(*error.marker()), &message);
                 Err(ParseAborted)
             }
         }

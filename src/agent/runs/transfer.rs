@@ -22,6 +22,7 @@ use crate::env::Env;
 use crate::env::file::ChunkedFile;
 use crate::limits::{FILE_CHUNK_BYTES, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
+use crate::model::reason::legacy;
 use crate::net::MemberClient;
 use crate::rpc::v1::files_client::FilesClient;
 use crate::rpc::{NEVER_STORED, v1};
@@ -84,7 +85,7 @@ impl From<Status> for TransferError {
     fn from(status: Status) -> Self {
         match status.code() {
             // Release 0.2.0 uses this code too if it lags, and does not know the caller's attempt.
-            Code::NotFound if !status.message().starts_with("there is no attempt") => {
+            Code::NotFound if !legacy::is_unknown_attempt(status.message()) => {
                 Self::Absent { never_stored: status.metadata().contains_key(NEVER_STORED) }
             }
             Code::DataLoss => Self::Corrupt,

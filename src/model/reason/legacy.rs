@@ -299,6 +299,21 @@ pub fn mentions_exit_code(error: &str, code: i32) -> bool {
     error.contains(&code.to_string())
 }
 
+/// Whether the error of a task is that it could not be started.
+pub fn is_start_failure(error: &str) -> bool {
+    error.starts_with("could not")
+}
+
+/// Whether the error of a task includes how it has ended.
+pub fn has_exit_status(error: &str) -> bool {
+    ["could not", "code", "signal", "memory"].iter().any(|word| error.contains(word))
+}
+
+/// Whether a server of release 0.2.0 refuses a file because it does not know the attempt yet.
+pub fn is_unknown_attempt(message: &str) -> bool {
+    message.starts_with("there is no attempt")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
