@@ -107,6 +107,8 @@ export interface components {
             project: string;
             /** @description Whether it receives traffic. */
             ready?: boolean;
+            /** @description A stable code for `message`, if it has one. */
+            reason_code?: string | null;
             /**
              * Format: int32
              * @description Total restarts of all its tasks.
@@ -408,8 +410,12 @@ export interface components {
             node?: string | null;
             /** @description Its outputs, for later steps. */
             outputs?: Record<string, never>;
+            /** @description A stable code for `message`, if it has one. */
+            reason_code?: string | null;
             /** @description Its state, as that of a step. */
             state: string;
+            /** @description `message` without the command that lets the run continue, if it ends with one. */
+            summary?: string | null;
         };
         /** @description A certificate of services, or why there is none for a host name. */
         CertificateRow: {
@@ -515,6 +521,8 @@ export interface components {
         };
         /** @description The change of a service or system job from one version to the next. */
         DeploymentRow: {
+            /** @description If it was reverted: `reason` without the revert. */
+            cause?: string | null;
             /** @description The last change of its status. */
             changed_at: components["schemas"]["Time"];
             /**
@@ -539,6 +547,8 @@ export interface components {
             promoted_at?: components["schemas"]["Time"] | null;
             /** @description Why it is in this status; may be empty. */
             reason: string;
+            /** @description A stable code for `reason`, if it has one. */
+            reason_code?: string | null;
             /** @description The deployment that reverts this one. */
             reverted_by?: string | null;
             /** @description The failed deployment that this one reverts. */
@@ -619,6 +629,8 @@ export interface components {
             message: string;
             /** @description Whether it will move or stop by itself; others are stopped at the deadline, if there is one. */
             moves: boolean;
+            /** @description Its replica, for example `db.0`. */
+            replica?: string | null;
         };
         /** @description Drains a node. */
         DrainRequest: {
@@ -740,6 +752,8 @@ export interface components {
             path?: string | null;
             /** @description The project of a job, deployment, allocation or variable. */
             project?: string | null;
+            /** @description A stable code for `message`, if it has one. */
+            reason_code?: string | null;
             /**
              * Format: int32
              * @description The replica number; the number of a run.
@@ -1294,6 +1308,8 @@ export interface components {
             by?: string;
             /** @description SHA-256 of the hash before and of this entry. */
             hash: string;
+            /** @description A stable code for `text`, if it has one. */
+            reason_code?: string | null;
             /** @description The step, with its cell; empty: the whole run. */
             step?: string;
             /** @description Details; may be empty. */
@@ -1589,6 +1605,8 @@ export interface components {
             probation_until?: components["schemas"]["Time"] | null;
             /** @description The reason for the state; empty when ready. */
             reason: string;
+            /** @description A stable code for `reason`, if it has one. */
+            reason_code?: string | null;
             /** @description When it first registered. */
             registered_at: components["schemas"]["Time"];
             /** @description Total resources for jobs. */
@@ -1674,6 +1692,8 @@ export interface components {
         NoteRow: {
             /** @description When. */
             at: components["schemas"]["Time"];
+            /** @description A stable code for `text`, if it has one. */
+            reason_code?: string | null;
             /** @description What happened. */
             text: string;
         };
@@ -1754,6 +1774,8 @@ export interface components {
                 project: string;
                 /** @description Whether it receives traffic. */
                 ready?: boolean;
+                /** @description A stable code for `message`, if it has one. */
+                reason_code?: string | null;
                 /**
                  * Format: int32
                  * @description Total restarts of all its tasks.
@@ -1845,6 +1867,8 @@ export interface components {
         Page_DeploymentRow: {
             /** @description The rows, in the list's order. */
             items: {
+                /** @description If it was reverted: `reason` without the revert. */
+                cause?: string | null;
                 /** @description The last change of its status. */
                 changed_at: components["schemas"]["Time"];
                 /**
@@ -1869,6 +1893,8 @@ export interface components {
                 promoted_at?: components["schemas"]["Time"] | null;
                 /** @description Why it is in this status; may be empty. */
                 reason: string;
+                /** @description A stable code for `reason`, if it has one. */
+                reason_code?: string | null;
                 /** @description The deployment that reverts this one. */
                 reverted_by?: string | null;
                 /** @description The failed deployment that this one reverts. */
@@ -2049,6 +2075,8 @@ export interface components {
                 probation_until?: components["schemas"]["Time"] | null;
                 /** @description The reason for the state; empty when ready. */
                 reason: string;
+                /** @description A stable code for `reason`, if it has one. */
+                reason_code?: string | null;
                 /** @description When it first registered. */
                 registered_at: components["schemas"]["Time"];
                 /** @description Total resources for jobs. */
@@ -2241,6 +2269,8 @@ export interface components {
                 paused: boolean;
                 /** @description The owning project. */
                 project: string;
+                /** @description A stable code for `message`, if it has one. */
+                reason_code?: string | null;
                 /**
                  * Format: int32
                  * @description Its number, from 1.
@@ -2259,6 +2289,8 @@ export interface components {
                  * @description The number of steps that have ended.
                  */
                 steps_ended: number;
+                /** @description `message` without the command that lets the run continue, if it ends with one. */
+                summary?: string | null;
                 /**
                  * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed` or
                  *     `deployed`.
@@ -2549,6 +2581,8 @@ export interface components {
                 proven: number;
                 /** @description Why it was stopped or aborted. */
                 reason: string;
+                /** @description A stable code for `reason`, if it has one. */
+                reason_code?: string | null;
                 /**
                  * Format: int64
                  * @description Number of sessions in the copy.
@@ -3091,6 +3125,8 @@ export interface components {
             nodes: number;
             /** @description For example `not enough free memory` or `constraint attr.zone != c`. */
             reason: string;
+            /** @description A stable code for `reason`, if it has one. */
+            reason_code?: string | null;
         };
         /** @description A task that can't be adopted. */
         RefusedTask: {
@@ -3237,6 +3273,8 @@ export interface components {
             paused: boolean;
             /** @description The owning project. */
             project: string;
+            /** @description A stable code for `message`, if it has one. */
+            reason_code?: string | null;
             /**
              * Format: int32
              * @description Its number, from 1.
@@ -3255,6 +3293,8 @@ export interface components {
              * @description The number of steps that have ended.
              */
             steps_ended: number;
+            /** @description `message` without the command that lets the run continue, if it ends with one. */
+            summary?: string | null;
             /**
              * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed` or
              *     `deployed`.
@@ -3543,13 +3583,19 @@ export interface components {
              * @description The number of cells that have failed.
              */
             cells_failed: number;
+            /** @description The command that lets it continue, if `message` suggests one. */
+            command?: string | null;
             ended_at?: components["schemas"]["Time"] | null;
             /** @description `task`, `job`, `approve`, `signal`, `sleep` or `check`. */
             kind: string;
+            /** @description While it is retrying: `message` without the time until the next attempt. */
+            last_failure?: string | null;
             /** @description Why it is in its state, or what it waits for; may be empty. */
             message: string;
             /** @description The steps that it needs. */
             needs: string[];
+            /** @description A stable code for `message`, if it has one. */
+            reason_code?: string | null;
             /**
              * @description Its cells; those that have not succeeded come first, and at most 200 are shown. Without a matrix,
              *     the only one.
@@ -3563,6 +3609,8 @@ export interface components {
             state: string;
             /** @description Its name. */
             step: string;
+            /** @description `message` without the command that lets the run continue, if it ends with one. */
+            summary?: string | null;
         };
         /** @description The submitted jobs. */
         SubmitReply: {
@@ -3736,6 +3784,8 @@ export interface components {
              * @description Number of unplaced replicas.
              */
             replicas: number;
+            /** @description `message` without the list of refusals. */
+            summary?: string | null;
         };
         /** @description Usage over time: one value per interval, oldest first; absent where nothing was measured. */
         UsageHistory: {
@@ -4127,6 +4177,8 @@ export interface components {
             proven: number;
             /** @description Why it was stopped or aborted. */
             reason: string;
+            /** @description A stable code for `reason`, if it has one. */
+            reason_code?: string | null;
             /**
              * Format: int64
              * @description Number of sessions in the copy.
