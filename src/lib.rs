@@ -15,6 +15,7 @@ pub use orch_manual as manual;
 pub use orch_jobfile as jobfile;
 pub use orch_jute as jute;
 pub use orch_model as model;
+pub use orch_msgpack as msgpack;
 pub use orch_planner as planner;
 pub use orch_state as state;
 

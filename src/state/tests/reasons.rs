@@ -92,7 +92,8 @@ proptest! {
     #[test]
     fn no_value_is_stored_below_format_3(commands in prop::collection::vec(arb_command(), 1..80)) {
         let mut state = State::default();
-        for command in commands {
+        let raises = |command: &Command| matches!(command, Command::RaiseFormat { format: THIRD.. });
+        for command in commands.into_iter().filter(|command| !raises(command)) {
             let mut events = run(&mut state, [command]).remove(0).events;
             let notes = state.allocs().flat_map(|alloc| &alloc.notes).map(|note| &note.text);
             let mut all = notes
