@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::container::{self, AppRuntime};
 use super::environment::{self, MarathonEnvValues};
 use super::fields::{JsonFields, format_value, is_blank, report_wrong_type};
-use super::finding::FindingCollector;
+use super::finding::{FindingCollector, JsonType};
 use super::job::{JobDraft, LABEL_ID, TaskLimits, TaskResources, set_sandbox_variable};
 use super::names::UniqueNames;
 use super::placement::PlacementDraft;
@@ -187,7 +187,7 @@ pub(super) fn labels(
                 labels.insert(key, value);
             }
             Value::Null => {}
-            other => report_wrong_type(&path, &other, "a string", notes),
+            other => report_wrong_type(&path, &other, JsonType::String, "a string", notes),
         }
     }
     labels

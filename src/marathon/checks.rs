@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::fields::JsonFields;
-use super::finding::FindingCollector;
+use super::finding::{FindingCause, FindingCollector};
 use super::job::duration;
 use super::ports::TaskPorts;
 use crate::limits::CHECK_RETRIES_MAX;
@@ -160,6 +160,9 @@ fn port(fields: &mut JsonFields, ports: &TaskPorts, notes: &mut FindingCollector
             "the app has no such TCP port, so it can't be checked",
             "set the port under ports, and the check under healthcheck",
         );
+        if number.is_none() && name.is_none() {
+            notes.caused_by(FindingCause::UnknownPortIndex);
+        }
     }
     found.map(Value::from)
 }

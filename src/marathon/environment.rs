@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::fields::{JsonFields, report_wrong_type};
-use super::finding::FindingCollector;
+use super::finding::{FindingCollector, JsonType};
 use super::job::TaskResources;
 use super::names::variable;
 use super::secrets::AppSecrets;
@@ -83,9 +83,17 @@ pub(super) fn add_user_variables(
                     let name = secrets.named(&path, &secret, notes);
                     into.extend(name.map(|name| (key, json!({ "secret": name }))));
                 }
-                _ => report_wrong_type(&path, &Value::Object(map), "a string or a secret", notes),
+                _ => report_wrong_type(
+                    &path,
+                    &Value::Object(map),
+                    JsonType::String,
+                    "a string or a secret",
+                    notes,
+                ),
             },
-            other => report_wrong_type(&path, &other, "a string or a secret", notes),
+            other => {
+                report_wrong_type(&path, &other, JsonType::String, "a string or a secret", notes)
+            }
         }
     }
 }

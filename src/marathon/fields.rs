@@ -3,13 +3,10 @@
 
 use serde_json::{Map, Value};
 
-use super::finding::FindingCollector;
+use super::finding::{FindingCause, FindingCollector, JsonType};
 
 /// Maximum number of characters of a value in a finding.
 const VALUE_CHARS: usize = 120;
-
-/// The remedy for a value of the wrong type.
-pub(super) const WRONG_TYPE_REMEDY: &str = "correct it in Marathon, or set it by hand";
 
 /// The fields of an object that were not converted yet.
 #[derive(Debug)]
@@ -29,7 +26,7 @@ impl JsonFields {
             Value::Object(map) => Some(Self::new(path, map)),
             Value::Null => None,
             other => {
-                report_wrong_type(path, &other, "an object", notes);
+                report_wrong_type(path, &other, JsonType::Object, "an object", notes);
                 None
             }
         }
@@ -58,14 +55,14 @@ impl JsonFields {
     pub(super) fn text(&mut self, key: &str, notes: &mut FindingCollector) -> Option<String> {
         match self.take(key)? {
             Value::String(text) => Some(text),
-            other => self.wrong_type(key, &other, "a string", notes),
+            other => self.wrong_type(key, &other, JsonType::String, "a string", notes),
         }
     }
 
     pub(super) fn boolean(&mut self, key: &str, notes: &mut FindingCollector) -> Option<bool> {
         match self.take(key)? {
             Value::Bool(truth) => Some(truth),
-            other => self.wrong_type(key, &other, "true or false", notes),
+            other => self.wrong_type(key, &other, JsonType::Boolean, "true or false", notes),
         }
     }
 
@@ -74,7 +71,7 @@ impl JsonFields {
         let value = self.take(key)?;
         match value.as_f64().filter(|number| number.is_finite() && *number >= 0.0) {
             Some(number) => Some(number),
-            None => self.wrong_type(key, &value, "a number of at least 0", notes),
+            None => self.wrong_type(key, &value, JsonType::Number, "a number of at least 0", notes),
         }
     }
 
@@ -86,7 +83,9 @@ impl JsonFields {
         };
         match value.as_u64().or_else(|| value.as_f64().and_then(exact)) {
             Some(number) => Some(number),
-            None => self.wrong_type(key, &value, "an integer of at least 0", notes),
+            None => {
+                self.wrong_type(key, &value, JsonType::Integer, "an integer of at least 0", notes)
+            }
         }
     }
 
@@ -106,7 +105,7 @@ impl JsonFields {
                 .map(|(i, item)| (format!("{path}[{i}]"), item))
                 .collect(),
             Some(other) => {
-                report_wrong_type(&path, &other, "a list", notes);
+                report_wrong_type(&path, &other, JsonType::List, "a list", notes);
                 Vec::new()
             }
         }
@@ -124,7 +123,7 @@ impl JsonFields {
         let text = |(path, item): (String, Value)| match item {
             Value::String(text) => Some(text),
             other => {
-                report_wrong_type(&path, &other, "a string", notes);
+                report_wrong_type(&path, &other, JsonType::String, "a string", notes);
                 None
             }
         };
@@ -183,10 +182,11 @@ impl JsonFields {
         &self,
         key: &str,
         value: &Value,
+        expected: JsonType,
         wanted: &str,
         notes: &mut FindingCollector,
     ) -> Option<T> {
-        report_wrong_type(&self.at(key), value, wanted, notes);
+        report_wrong_type(&self.at(key), value, expected, wanted, notes);
         None
     }
 }
@@ -207,11 +207,13 @@ pub(super) fn is_blank(value: &Value) -> bool {
 pub(super) fn report_wrong_type(
     path: &str,
     value: &Value,
+    expected: JsonType,
     wanted: &str,
     notes: &mut FindingCollector,
 ) {
     let why = format!("must be {wanted}");
-    notes.essential(path, format_value(value), &why, WRONG_TYPE_REMEDY);
+    notes.essential(path, format_value(value), &why, "correct it in Marathon, or set it by hand");
+    notes.caused_by(FindingCause::WrongType(expected));
 }
 
 /// A value as shown in a finding.

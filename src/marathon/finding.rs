@@ -26,6 +26,26 @@ impl Weight {
     }
 }
 
+/// The type that a JSON value has to have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JsonType {
+    Boolean,
+    Integer,
+    Number,
+    String,
+    List,
+    Object,
+}
+
+/// The cause of a finding, if Marathon's API has its own response to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FindingCause {
+    WrongType(JsonType),
+    /// A check uses a port index that the app does not have.
+    UnknownPortIndex,
+    PersistentVolume,
+}
+
 /// A field that was not converted unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Finding {
@@ -42,6 +62,8 @@ pub struct Finding {
     pub remedy: String,
     /// Severity.
     pub weight: Weight,
+    #[serde(skip)]
+    pub cause: Option<FindingCause>,
 }
 
 /// Maximum characters of a truncated value.
@@ -92,7 +114,15 @@ impl FindingCollector {
             why: why.into(),
             remedy: remedy.into(),
             weight,
+            cause: None,
         });
+    }
+
+    /// Sets the cause of the last finding.
+    pub(super) fn caused_by(&mut self, cause: FindingCause) {
+        if let Some(last) = self.findings.last_mut() {
+            last.cause = Some(cause);
+        }
     }
 
     pub(super) fn adapted(&mut self, field: &str, said: impl Into<String>, why: &str, fix: &str) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::fields::{JsonFields, report_wrong_type};
-use super::finding::{Finding, FindingCollector};
+use super::finding::{Finding, FindingCollector, JsonType};
 use crate::limits::{MARATHON_DEFINITIONS_MAX, MARATHON_GROUP_DEPTH_MAX};
 pub use crate::model::marathon::DefinitionKind;
 
@@ -42,7 +42,13 @@ pub fn definitions(json: Value) -> Definitions {
             }
         }
         Value::Object(map) => read_object(map, &mut found, &mut notes),
-        other => report_wrong_type("", &other, "a group, or a list of apps", &mut notes),
+        other => report_wrong_type(
+            "",
+            &other,
+            JsonType::Object,
+            "a group, or a list of apps",
+            &mut notes,
+        ),
     }
     found.findings.extend(notes.findings);
     found.list.sort_by(|a, b| a.id.cmp(&b.id));
@@ -79,12 +85,18 @@ fn read_definition(
     notes: &mut FindingCollector,
 ) {
     let Value::Object(mut map) = value else {
-        return report_wrong_type(path, &value, "an app", notes);
+        return report_wrong_type(path, &value, JsonType::Object, "an app", notes);
     };
     let id = map.get("id").and_then(Value::as_str).unwrap_or_default();
     if id.trim_matches('/').is_empty() {
         let value = Value::Object(map);
-        return report_wrong_type(&format!("{path}.id"), &value, "an app with an id", notes);
+        return report_wrong_type(
+            &format!("{path}.id"),
+            &value,
+            JsonType::Object,
+            "an app with an id",
+            notes,
+        );
     }
     let id = absolute(id, parent);
     if found.list.len() >= MARATHON_DEFINITIONS_MAX {
@@ -184,7 +196,7 @@ impl JsonFields {
         let object = |(path, item): (String, Value)| match item {
             Value::Object(map) => Some(map),
             other => {
-                report_wrong_type(&path, &other, "an object", notes);
+                report_wrong_type(&path, &other, JsonType::Object, "an object", notes);
                 None
             }
         };

@@ -42,7 +42,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-pub use finding::{Finding, FindingCollector, Weight};
+pub use finding::{Finding, FindingCause, FindingCollector, JsonType, Weight};
 pub use group::{Definition, DefinitionKind, Definitions, definitions};
 pub use names::job_name;
 pub use stored::{FindDefinition, StoredError, app_json, group_json, path_of, pod_json};

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::fields::{format_value, is_blank, report_wrong_type};
-use super::finding::FindingCollector;
+use super::finding::{FindingCollector, JsonType};
 
 /// Fields that report an app's status and configure nothing.
 pub(super) const STATUS_FIELDS: [&str; 12] = [
@@ -110,7 +110,9 @@ fn container(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
 fn ip_address(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
     let mut address = match take_non_blank(app, "ipAddress") {
         Some(Value::Object(address)) => address,
-        Some(other) => return report_wrong_type("ipAddress", &other, "an object", notes),
+        Some(other) => {
+            return report_wrong_type("ipAddress", &other, JsonType::Object, "an object", notes);
+        }
         None => return,
     };
     let name = take_non_blank(&mut address, "networkName");
@@ -119,7 +121,7 @@ fn ip_address(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
         let found = take_non_blank(discovery, "ports");
         let mapped = app.get("container").and_then(|container| container.get("portMappings"));
         if let Some(other) = found.as_ref().filter(|found| !found.is_array()) {
-            report_wrong_type("ipAddress.discovery.ports", other, "a list", notes);
+            report_wrong_type("ipAddress.discovery.ports", other, JsonType::List, "a list", notes);
         }
         if let Some(Value::Array(found)) = found {
             if mapped.is_some_and(|mapped| !is_blank(mapped)) {
@@ -142,7 +144,7 @@ fn ip_address(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
         }
         report_remaining(discovery, "ipAddress.discovery", notes);
     } else if let Some(other) = discovery {
-        report_wrong_type("ipAddress.discovery", &other, "an object", notes);
+        report_wrong_type("ipAddress.discovery", &other, JsonType::Object, "an object", notes);
     }
     let mut network = json!({ "mode": "container" });
     if let (Some(name), Value::Object(network)) = (name, &mut network) {

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::fields::{JsonFields, format_value, report_wrong_type};
-use super::finding::FindingCollector;
+use super::finding::{FindingCollector, JsonType};
 use crate::limits::{MARATHON_PATTERN_VALUES_MAX, PLACEMENT_RULES_MAX};
 use crate::model::constraint::{Constraint, NodeProperty, Operator};
 use crate::model::pattern::Pattern;
@@ -76,7 +76,13 @@ impl PlacementDraft {
                 Value::Array(items) => from_list(path, &items, notes),
                 Value::Object(map) => from_object(path, map, notes),
                 other => {
-                    report_wrong_type(&path, &other, "a list of field, operator and value", notes);
+                    report_wrong_type(
+                        &path,
+                        &other,
+                        JsonType::List,
+                        "a list of field, operator and value",
+                        notes,
+                    );
                     None
                 }
             };
@@ -284,7 +290,13 @@ fn from_list(
         }),
         _ => {
             let value = Value::Array(items.to_vec());
-            report_wrong_type(&path, &value, "a list of field, operator and value", notes);
+            report_wrong_type(
+                &path,
+                &value,
+                JsonType::List,
+                "a list of field, operator and value",
+                notes,
+            );
             None
         }
     }
@@ -304,6 +316,7 @@ fn from_object(
         report_wrong_type(
             &path,
             &Value::Null,
+            JsonType::Object,
             "an object with fieldName, operator and value",
             notes,
         );

@@ -9,7 +9,7 @@ use super::checks;
 use super::container;
 use super::environment::{self, MarathonEnvValues};
 use super::fields::{JsonFields, format_value};
-use super::finding::FindingCollector;
+use super::finding::{FindingCause, FindingCollector};
 use super::job::{JobDraft, LABEL_ID, TaskLimits, TaskResources, duration, set_sandbox_variable};
 use super::names::UniqueNames;
 use super::placement::PlacementDraft;
@@ -149,6 +149,7 @@ fn sources(
                 PERSISTENT_VOLUME_REASON,
                 &remedy,
             );
+            notes.caused_by(FindingCause::PersistentVolume);
             local = true;
             PodVolume::Named(volume)
         } else if let Some(key) = fields.take("secret") {

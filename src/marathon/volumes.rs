@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::fields::{JsonFields, format_value, is_blank};
-use super::finding::FindingCollector;
+use super::finding::{FindingCause, FindingCollector};
 use super::names::UniqueNames;
 use super::secrets::{AppSecrets, file};
 
@@ -185,5 +185,6 @@ fn persist<'s>(
             store.volume
         ),
     );
+    notes.caused_by(FindingCause::PersistentVolume);
     Some(store)
 }

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::{AppDocument, id};
-use crate::fields::WRONG_TYPE_REMEDY;
-use crate::finding::{Finding, Weight};
+use crate::finding::{Finding, FindingCause, JsonType, Weight};
 use crate::group::{Definition, resolve};
 use crate::limits::{MARATHON_APP_BYTES_MAX, MARATHON_UNMET_MAX};
 use crate::model::job::JobSpec;
@@ -16,7 +15,6 @@ use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use crate::translate::translate_one;
 use crate::view::time::Time;
-use crate::volumes::PERSISTENT_VOLUME_REASON;
 
 const NO_COMMAND: &str =
     "AppDefinition must either contain one of 'cmd' or 'args', and/or a 'container'.";
@@ -214,10 +212,12 @@ fn error_for(finding: &Finding) -> Option<InvalidDefinition> {
         field if field.starts_with("placement") => "/constraints".to_owned(),
         field => path(field),
     };
-    if finding.field.starts_with("healthChecks") && finding.said.starts_with("port ") {
+    if finding.field.starts_with("healthChecks")
+        && finding.cause == Some(FindingCause::UnknownPortIndex)
+    {
         return Some(InvalidDefinition::object(at.trim_end_matches("/port"), NO_PORT));
     }
-    if finding.remedy != WRONG_TYPE_REMEDY {
+    let Some(FindingCause::WrongType(expected)) = finding.cause else {
         // The remedy of a constraint is one for job files.
         let why = || {
             if finding.field.contains("constraints") {
@@ -227,18 +227,18 @@ fn error_for(finding: &Finding) -> Option<InvalidDefinition> {
             }
         };
         return is_needed(finding).then(|| InvalidDefinition::object(&at, why()));
-    }
+    };
     let number = finding.said.parse::<f64>().ok();
-    let expected = match finding.why.trim_start_matches("must be ").split(' ').take(2).last()? {
-        "number" | "integer" if number.is_some_and(|number| number < 0.0) => {
+    let expected = match expected {
+        JsonType::Number | JsonType::Integer if number.is_some_and(|number| number < 0.0) => {
             return Some(InvalidDefinition::object(&at, "error.min"));
         }
-        "integer" if number.is_some_and(|number| number.fract() != 0.0) => "int",
-        "number" | "integer" => "jsnumber",
-        "string" => "jsstring",
-        "list" => "jsarray",
-        "object" => "jsobject",
-        _ => "jsboolean",
+        JsonType::Integer if number.is_some_and(|number| number.fract() != 0.0) => "int",
+        JsonType::Number | JsonType::Integer => "jsnumber",
+        JsonType::String => "jsstring",
+        JsonType::List => "jsarray",
+        JsonType::Object => "jsobject",
+        JsonType::Boolean => "jsboolean",
     };
     Some(InvalidDefinition::json(&at, format!("error.expected.{expected}")))
 }
@@ -312,7 +312,7 @@ fn unmet(findings: &[Finding]) -> Vec<String> {
     reported.sort_by_key(|finding| std::cmp::Reverse(finding.weight));
     let sentence = |finding: &&Finding| {
         let Finding { field, why, remedy, weight, .. } = finding;
-        if why == PERSISTENT_VOLUME_REASON {
+        if finding.cause == Some(FindingCause::PersistentVolume) {
             return format!("{field} (adapted): the volume has no size limit; no action needed");
         }
         format!("{field} ({}): {why}; {remedy}", weight.as_str())

@@ -72,6 +72,7 @@ impl StateReader<'_> {
                 why: "written by an unknown, newer version of Marathon".into(),
                 remedy: "compare the jobs with Marathon's definitions".into(),
                 weight: Weight::Essential,
+                cause: None,
             });
         }
         (storage.knows_instances, storage.knows_pods) = (true, true);
@@ -212,6 +213,7 @@ impl StateReader<'_> {
                         .into(),
                     remedy: "let Marathon start fully, then check whether it has the app".into(),
                     weight: Weight::Blocked,
+                    cause: None,
                 }),
             }
         }

@@ -236,6 +236,7 @@ fn keeps_data_in_mesos(job: &Job, tasks: &[&MesosTask]) -> Option<Finding> {
             .to_owned(),
         remedy: "stop it under Mesos, copy the data, then migrate it without --adopt".to_owned(),
         weight: Weight::Blocked,
+        cause: None,
     })
 }
 
@@ -255,6 +256,7 @@ fn adoptable_tasks(
             why: why.to_owned(),
             remedy: remedy.to_owned(),
             weight: Weight::Essential,
+            cause: None,
         });
     };
     if !storage.knows_instances {
@@ -328,6 +330,7 @@ async fn locate_tasks(
             why: format!("not adopted: {}", refused.reason),
             remedy: "if it still runs, stop it under Mesos: orch starts a new one".into(),
             weight: Weight::Essential,
+            cause: None,
         });
     }
     adoption.adopted = reply.adopted;

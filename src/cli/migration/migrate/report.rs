@@ -206,7 +206,7 @@ impl MarathonReport {
 
 /// Formats a finding as one line.
 fn line(finding: &Finding) -> String {
-    let Finding { id, field, said, why, remedy, weight } = finding;
+    let Finding { id, field, said, why, remedy, weight, .. } = finding;
     let said = if said.is_empty() { String::new() } else { format!(" ({said})") };
     printable(&format!("{} {id} {field}{said}: {why}; {remedy}", weight.as_str()))
 }
