@@ -23,8 +23,9 @@ use crate::api::policies;
 use crate::api::projects::change::check_exists;
 use crate::limits::{API_SMALL_BODY_BYTES, MARATHON_BODY_BYTES_MAX};
 use crate::model::access::Verb;
+use crate::model::reason::legacy;
 use crate::state::JobChange;
-use crate::state::marathon::{MarathonChange, OUTDATED};
+use crate::state::marathon::MarathonChange;
 
 /// How often a change is drafted again after a conflict with a concurrent one. Internal.
 const DRAFTS_MAX: usize = 64;
@@ -243,11 +244,11 @@ impl MarathonCall {
                 Ok(_) => {
                     return Ok((outcome, StartedDeployment { id, version, warnings, targets }));
                 }
-                Err(problem) if problem.detail == OUTDATED => {}
+                Err(problem) if legacy::is_outdated(&problem.detail) => {}
                 Err(problem) => return Err(problem.into()),
             }
         }
-        Err(MarathonError::conflict(OUTDATED))
+        Err(MarathonError::conflict(legacy::OUTDATED))
     }
 
     /// Proposes a change that is not a deployment.

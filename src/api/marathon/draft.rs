@@ -26,14 +26,13 @@ use crate::model::expose::RouteKey;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::marathon::{Declaration, DeploymentPlan, FormerVersion, Group, LABEL_ID};
 use crate::model::name::{GroupName, JobId, ProjectName};
+use crate::model::reason::legacy::{self, NOT_EXPOSED};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::JobChange;
 use crate::state::format::THIRD;
 use crate::state::marathon::{JobWrite, MarathonDeploy, TargetVersion, VersionDeclaration};
 use crate::view::time::Time;
 
-/// How the warning about a port that is not exposed begins.
-const NOT_EXPOSED_PREFIX: &str = "labels (lost): orch's proxies don't serve port";
 const SAME_ID: &str = "Groups and Applications may not have the same identifier.";
 
 /// A requested change of an app or pod.
@@ -614,7 +613,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let (job, catalog) = (spec.id(), self.draft.catalog);
         let stays =
             |other: &&JobId| catalog.id_of(other).is_none_or(|id| self.jobs.contains_key(id));
-        unmet.retain(|sentence| !sentence.starts_with(NOT_EXPOSED_PREFIX));
+        unmet.retain(|sentence| !legacy::is_not_exposed(sentence));
         spec.expose.retain(|port, exposed| {
             let rival = exposed.route_keys().find_map(|place| {
                 let earlier = self.places.get(&place).filter(|(other, share)| {
@@ -630,7 +629,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             // A host name stays with its project.
             if catalog.state.format() < THIRD || other.project != job.project {
                 unmet.push(format!(
-                    "{NOT_EXPOSED_PREFIX} {port}, since job {other} had {place}; change this app again when \
+                    "{NOT_EXPOSED} {port}, since job {other} had {place}; change this app again when \
                      that is free"
                 ));
                 return false;

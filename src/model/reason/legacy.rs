@@ -9,6 +9,12 @@ use crate::model::run::StepStatus;
 
 const REVERTING: &str = "; going back to version";
 
+/// The refusal of a change through Marathon's API that was drafted from an older state.
+pub const OUTDATED: &str = "apps have changed while the request was checked; try again";
+
+/// How the stored warning about a port of an app that is not exposed begins.
+pub const NOT_EXPOSED: &str = "labels (lost): orch's proxies don't serve port";
+
 /// The text that formats 1 and 2 store for a reason.
 pub fn text(reason: &Reason) -> String {
     text_with(reason, text)
@@ -272,6 +278,16 @@ pub fn refusal_code(reason: &str, project: &str) -> Option<&'static str> {
 /// Whether an import was refused because it would replace znodes that clients see.
 pub fn is_tree_not_empty(refusal: &str) -> bool {
     refusal.contains("the tree that clients see here is not empty")
+}
+
+/// Whether a refused change through Marathon's API can be drafted again.
+pub fn is_outdated(refusal: &str) -> bool {
+    refusal == OUTDATED
+}
+
+/// Whether a stored warning about an app says that a port is not exposed.
+pub fn is_not_exposed(warning: &str) -> bool {
+    warning.starts_with(NOT_EXPOSED)
 }
 
 /// Whether an agent's message says that a liveness check has killed a task.

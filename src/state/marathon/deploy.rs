@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use super::{
-    JobWrite, MarathonChange, MarathonDeploy, OUTDATED, PlanRecord, TargetVersion,
-    VersionDeclaration,
+    JobWrite, MarathonChange, MarathonDeploy, PlanRecord, TargetVersion, VersionDeclaration,
 };
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
-use crate::model::reason::Reason;
+use crate::model::reason::{Reason, legacy};
 use crate::model::work::{self, MILLISECOND};
 use crate::state::format::{SECOND, THIRD};
 use crate::state::projects::SpecOrigin;
@@ -17,7 +16,7 @@ use crate::state::table::Change;
 use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, Reply, State, cost};
 
 fn outdated() -> Rejected {
-    Rejected::new(RejectedCode::Conflict, OUTDATED)
+    Rejected::new(RejectedCode::Conflict, legacy::OUTDATED)
 }
 
 impl Change for MarathonChange {

@@ -21,9 +21,6 @@ use crate::model::job::JobSpec;
 use crate::model::marathon::{AnonymousRequest, Declaration, DeploymentPlan, FormerVersion, Group};
 use crate::model::name::{AllocId, JobId, ServerName};
 
-/// The refusal of a change that was made from an older state.
-pub const OUTDATED: &str = "apps have changed while the request was checked; try again";
-
 /// A change through Marathon's API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MarathonChange {
