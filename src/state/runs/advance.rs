@@ -64,13 +64,14 @@ impl ApplyContext<'_> {
         by: &str,
         text: &Reason,
     ) {
+        let text = self.state.stored_reason(text.clone());
         self.work.add(cost::ROW + 6 * text.bytes() as u64);
         run.append_entry(LedgerEntry {
             at: self.stamp.at,
             step,
             what: what.to_owned(),
             by: by.to_owned(),
-            text: self.state.stored_reason(text.clone()),
+            text,
         });
     }
 
