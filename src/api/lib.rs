@@ -60,6 +60,7 @@ mod marathon;
 mod nodes;
 mod one_off;
 mod page;
+mod openapi;
 mod permissions;
 mod plan;
 mod program;
@@ -90,8 +91,9 @@ pub use self::error::{PROBLEMS, Problem};
 pub use self::gauges::{GaugeSources, export_expiries};
 pub use self::guard::ApiRateLimiter;
 pub use self::marathon::serve_marathon;
+pub use self::openapi::openapi;
 pub use self::program::Upgrades;
-pub use self::router::{openapi, router};
+pub use self::router::router;
 pub use self::serve::serve;
 pub use self::zk::zk_settings;
 

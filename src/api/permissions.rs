@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
-use utoipa::openapi::Paths;
+use axum::routing::{MethodFilter, MethodRouter};
+use utoipa::openapi::HttpMethod;
 use utoipa_axum::router::UtoipaMethodRouter;
 
 use super::context::Context;
@@ -44,7 +45,11 @@ pub(super) enum ProjectSource {
 
 /// A handler with `#[utoipa::path]`, and what its requests need. Create it with [`route`].
 pub(crate) struct Route {
-    pub(crate) handler: fn() -> UtoipaMethodRouter<Context>,
+    pub(crate) path: fn() -> String,
+    pub(crate) methods: fn() -> Vec<HttpMethod>,
+    pub(crate) handler: fn(MethodFilter) -> MethodRouter<Context>,
+    /// Its part of the OpenAPI document; only in debug builds (see `openapi`).
+    pub(crate) describe: Option<fn() -> UtoipaMethodRouter<Context>>,
     pub(crate) requirement: Requirement,
     pub(crate) is_audited: bool,
 }
@@ -64,23 +69,29 @@ pub(crate) type Resources = &'static [&'static [Route]];
 /// another [`Requirement`].
 macro_rules! route {
     ($handler:ident, $requirement:ident) => {
-        $crate::permissions::Route {
-            handler: || utoipa_axum::routes!($handler),
-            is_audited: false,
-            requirement: $crate::permissions::Requirement::$requirement,
-        }
+        route!(@with $handler, $crate::permissions::Requirement::$requirement)
     };
     ($handler:ident, $verb:ident, $kind:ident, $source:ident) => {
-        $crate::permissions::Route {
-            handler: || utoipa_axum::routes!($handler),
-            is_audited: false,
-            requirement: $crate::permissions::Requirement::Permission(
-                $crate::model::access::Permission::new(
-                    $crate::model::access::Verb::$verb,
-                    $crate::model::access::Kind::$kind,
-                ),
-                $crate::permissions::ProjectSource::$source,
+        route!(@with $handler, $crate::permissions::Requirement::Permission(
+            $crate::model::access::Permission::new(
+                $crate::model::access::Verb::$verb,
+                $crate::model::access::Kind::$kind,
             ),
+            $crate::permissions::ProjectSource::$source,
+        ))
+    };
+    (@with $handler:ident, $requirement:expr) => {
+        $crate::permissions::Route {
+            path: utoipa_axum::paste! { <[<__path_ $handler>] as utoipa::Path>::path },
+            methods: utoipa_axum::paste! { <[<__path_ $handler>] as utoipa::Path>::methods },
+            handler: |method| axum::routing::on(method, $handler),
+            describe: if cfg!(debug_assertions) {
+                Some(|| utoipa_axum::routes!($handler))
+            } else {
+                None
+            },
+            is_audited: false,
+            requirement: $requirement,
         }
     };
 }
@@ -89,27 +100,16 @@ pub(crate) use route;
 /// The requirements of all routes, by path and method.
 #[derive(Debug, Default)]
 pub(super) struct Requirements {
-    by_path: BTreeMap<String, Vec<(Method, Requirement)>>,
+    by_path: BTreeMap<String, Vec<(MethodFilter, Requirement)>>,
     audited_paths: BTreeSet<String>,
 }
 
 impl Requirements {
-    pub(super) fn add(&mut self, paths: &Paths, route: &Route) {
-        for (path, item) in &paths.paths {
-            let operations = [
-                (Method::GET, &item.get),
-                (Method::PUT, &item.put),
-                (Method::POST, &item.post),
-                (Method::PATCH, &item.patch),
-                (Method::DELETE, &item.delete),
-            ];
-            let methods = operations.into_iter().filter(|(_, operation)| operation.is_some());
-            let known = self.by_path.entry(path.clone()).or_default();
-            known.extend(methods.map(|(method, _)| (method, route.requirement)));
-            if route.is_audited {
-                self.audited_paths.insert(path.clone());
-            }
+    pub(super) fn add(&mut self, path: String, method: MethodFilter, route: &Route) {
+        if route.is_audited {
+            self.audited_paths.insert(path.clone());
         }
+        self.by_path.entry(path).or_default().push((method, route.requirement));
     }
 
     /// Whether reads of a route are recorded in the audit log.
@@ -120,8 +120,11 @@ impl Requirements {
     /// What a request needs; a valid token if there is no such route.
     pub(super) fn of(&self, method: &Method, route: Option<&str>) -> Requirement {
         let method = if method == Method::HEAD { &Method::GET } else { method };
+        let method = MethodFilter::try_from(method.clone()).ok();
         let mut known = route.and_then(|route| self.by_path.get(route)).into_iter().flatten();
-        known.find(|(known, _)| known == method).map_or(Requirement::Token, |(_, needs)| *needs)
+        known
+            .find(|(known, _)| Some(*known) == method)
+            .map_or(Requirement::Token, |(_, needs)| *needs)
     }
 }
 
@@ -129,7 +132,8 @@ impl Requirements {
 mod tests {
     use super::*;
     use crate::model::access::{Kind, Verb};
-    use crate::router::{openapi, requirements};
+    use crate::openapi;
+    use crate::router::requirements;
 
     #[test]
     fn every_operation_has_one_requirement() {

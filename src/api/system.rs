@@ -1,10 +1,8 @@
 //! OpenAPI document, metrics, and health checks.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +12,6 @@ use super::error::Problem;
 use super::extract::{NoParams, Params};
 use super::from_state::job::{missing, why_unplaced};
 use super::permissions::{Route, route};
-use super::router;
 use super::view::problem::ProblemDetails;
 use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
@@ -29,10 +26,6 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(read_readiness, Nothing),
 ];
 
-/// Built once, since it takes a moment.
-static DOCUMENT: LazyLock<serde_json::Value> =
-    LazyLock::new(|| serde_json::to_value(router::openapi()).unwrap_or_default());
-
 /// How long a readiness check waits for the leader.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,8 +35,8 @@ const EXPLAINED_MAX: usize = 100;
 
 /// The OpenAPI document of all routes.
 #[utoipa::path(get, path = "/v1/openapi.json", tag = "system", responses((status = 200, body = Object)))]
-pub(super) async fn read_openapi() -> Json<&'static serde_json::Value> {
-    Json(&DOCUMENT)
+pub(super) async fn read_openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], include_str!("openapi.json")).into_response()
 }
 
 /// Metrics in the Prometheus text format.

@@ -1,4 +1,4 @@
-//! The console's types are those of the API.
+//! The served OpenAPI document and the console's types are those of the API.
 
 use std::fs;
 use std::path::Path;
@@ -31,5 +31,21 @@ fn types_are_those_of_the_api() {
         fs::read_to_string(&known).unwrap() == made,
         "src/console/app/lib/schema.d.ts is outdated; run: ORCH_WRITE_TABLES=1 scripts/test \
          types_are_those_of_the_api"
+    );
+}
+
+/// With `ORCH_WRITE_TABLES=1` it writes it anew.
+#[test]
+fn the_served_document_is_that_of_the_api() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api/openapi.json");
+    let pretty = orch::api::openapi().to_pretty_json().unwrap();
+    // Lines for diffs, but no indentation, which would double the size.
+    let generated: String = pretty.lines().flat_map(|line| [line.trim_start(), "\n"]).collect();
+    if std::env::var_os("ORCH_WRITE_TABLES").is_some() {
+        fs::write(&path, &generated).unwrap();
+    }
+    assert!(
+        fs::read_to_string(&path).unwrap() == generated,
+        "src/api/openapi.json is outdated; run: ORCH_WRITE_TABLES=1 scripts/test console::types"
     );
 }
