@@ -195,8 +195,10 @@ fn every_package_is_in_the_list() {
     let lib = fs::read_to_string(root().join("lib.rs")).unwrap();
     let packages: BTreeSet<_> = sources().into_iter().map(|file| file.package).collect();
     assert!(packages.len() > 10, "{packages:?}");
+    // Only openraft uses `histogram`.
     let missing = packages.iter().filter(|package| {
-        !["lib", "main"].contains(&package.as_str()) && !lib.contains(&format!("orch_{package}"))
+        !["lib", "main", "histogram"].contains(&package.as_str())
+            && !lib.contains(&format!("orch_{package}"))
     });
     none(&missing.map(|package| format!("src/lib.rs does not list {package}")).collect::<Vec<_>>());
 }
