@@ -13,6 +13,7 @@ pub mod dns;
 mod follow;
 pub mod proxy;
 mod services;
+mod udp;
 
 pub use self::follow::{ServiceSource, follow};
 pub use self::services::{CatalogPort, ReadyReplica, Service, Services};

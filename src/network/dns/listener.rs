@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use super::answer::{QueryContext, QueryOutcome, answer};
 use super::{Shared, lock};
 use crate::limits::DNS_QUESTION_BYTES_MAX;
+use crate::udp::UdpListener;
 
 /// Delay before binding an address again after a failure.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ pub(super) async fn run(shared: Arc<Shared>, address: SocketAddr, is_bridge: boo
     }
 }
 
-fn open(address: SocketAddr, is_bridge: bool) -> io::Result<(UdpSocket, TcpListener)> {
+fn open(address: SocketAddr, is_bridge: bool) -> io::Result<(UdpListener, TcpListener)> {
     let (family, tcp) = match address {
         SocketAddr::V4(_) => (AddressFamily::INET, TcpSocket::new_v4()?),
         SocketAddr::V6(_) => (AddressFamily::INET6, TcpSocket::new_v6()?),
@@ -70,7 +71,7 @@ fn open(address: SocketAddr, is_bridge: bool) -> io::Result<(UdpSocket, TcpListe
     bind(&udp, &address)?;
     tcp.set_reuseaddr(true)?;
     tcp.bind(address)?;
-    Ok((UdpSocket::from_std(udp.into())?, tcp.listen(BACKLOG)?))
+    Ok((UdpListener::new(UdpSocket::from_std(udp.into())?)?, tcp.listen(BACKLOG)?))
 }
 
 fn answer_query(shared: &Shared, from: SocketAddr, tcp: bool, question: &[u8]) -> QueryOutcome {
@@ -79,10 +80,10 @@ fn answer_query(shared: &Shared, from: SocketAddr, tcp: bool, question: &[u8]) -
     answer(&shared.services, &shared.legacy, asked, question)
 }
 
-async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpSocket>) {
+async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpListener>) {
     let mut buffer = vec![0; DNS_QUESTION_BYTES_MAX + 1];
     loop {
-        let (length, from) = match socket.recv_from(&mut buffer).await {
+        let (length, from) = match socket.receive(&mut buffer).await {
             Ok(received) => received,
             Err(error) => {
                 // A client that is gone is reported here too.
@@ -92,10 +93,10 @@ async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpSocket>) {
             }
         };
         let question = buffer.get(..length).unwrap_or_default();
-        match answer_query(shared, from, false, question) {
+        match answer_query(shared, from.address, false, question) {
             QueryOutcome::Answer(answer) => {
                 // The client asks again if it gets none.
-                let _ = socket.try_send_to(&answer, from);
+                socket.reply(&answer, &from);
             }
             QueryOutcome::Forward => {
                 let Ok(permit) = shared.forwards.clone().try_acquire_owned() else { continue };
@@ -106,7 +107,7 @@ async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpSocket>) {
                         .upstreams
                         .forward(&question, false, &|server| shared.is_own(server))
                         .await;
-                    let _ = socket.send_to(&answer, from).await;
+                    socket.reply(&answer, &from);
                     drop(permit);
                 });
             }
