@@ -23,7 +23,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::Shared;
 use super::cert_cache::CertCache;
-use super::table::normalize_host;
+use super::table::{RoutingTable, normalize_host};
 use crate::rpc::v1::HostCertificate;
 
 /// The name in the certificate for clients that send no server name, or for a service without a
@@ -33,6 +33,8 @@ const DEFAULT_NAME: &str = "orch-proxy";
 const RENEW_INTERVAL: Duration = Duration::from_secs(10 * 24 * 60 * 60);
 /// Delay before requesting a certificate again after a failure.
 const ISSUE_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Names below wildcards that get a certificate of their own. Internal.
+const WILDCARD_NAMES_MAX: usize = 100;
 
 /// A certificate that is ready for use.
 type LoadedCert = Arc<CertifiedKey>;
@@ -78,6 +80,24 @@ impl CertResolver {
         own.get(host)?.cert.as_ref().map(|(_, made)| made.clone())
     }
 
+    /// Removes a host's certificate if a wildcard covers it; otherwise frees space for one, by removing
+    /// the oldest of names below wildcards.
+    fn evict_below_wildcards(&self, table: &RoutingTable, host: &str, is_covered: bool) {
+        let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        if is_covered {
+            own.remove(host);
+            return;
+        }
+        let below = own.iter().filter(|(name, _)| {
+            *name != host && !name.starts_with('*') && table.wildcard_of(name).is_some()
+        });
+        let mut by_age: Vec<_> = below.map(|(name, cert)| (cert.renew_at, name.clone())).collect();
+        by_age.sort_unstable();
+        for (_, name) in by_age.iter().rev().skip(WILDCARD_NAMES_MAX - 1) {
+            own.remove(name);
+        }
+    }
+
     /// Whether a certificate has to be issued or renewed for a host.
     fn is_due(&self, host: &str) -> bool {
         let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
@@ -89,7 +109,8 @@ impl ResolvesServerCert for CertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<LoadedCert> {
         let host = normalize_host(hello.server_name().unwrap_or(DEFAULT_NAME));
         let named = self.cluster_cert(&host).or_else(|| self.own_cert(&host));
-        named.or_else(|| self.own_cert(DEFAULT_NAME))
+        let wildcard = || self.own_cert(&format!("*.{}", host.split_once('.')?.1));
+        named.or_else(wildcard).or_else(|| self.own_cert(DEFAULT_NAME))
     }
 }
 
@@ -194,10 +215,32 @@ impl Certificates {
     ) -> io::Result<TlsStream<TcpStream>> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let host = start.client_hello().server_name().map(|name| normalize_host(name).into_owned());
-        // A stranger's name is not worth a certificate.
-        let host = host.filter(|host| shared.table.load().has_host(host));
-        self.prepare(host.as_deref().unwrap_or(DEFAULT_NAME)).await;
+        self.prepare_for_client(&shared.table.load_full(), host.as_deref().unwrap_or(DEFAULT_NAME))
+            .await;
         start.into_stream(self.0.config.clone()).await
+    }
+
+    /// Issues the certificate that a client needs. The names that clients send can't make the number of
+    /// certificates grow without bound.
+    async fn prepare_for_client(&self, table: &RoutingTable, host: &str) {
+        let known = &self.0.known;
+        if known.cluster_cert(host).is_some() {
+            return;
+        }
+        let Some(wildcard) = table.wildcard_of(host) else {
+            return self.prepare(if table.has_host(host) { host } else { DEFAULT_NAME }).await;
+        };
+        // Clients refuse a wildcard for a top-level domain, and servers one that covers their names.
+        if wildcard.matches('.').count() > 1 {
+            self.prepare(&wildcard).await;
+        }
+        let is_covered = known.own_cert(&wildcard).is_some();
+        if is_covered || known.is_due(host) {
+            known.evict_below_wildcards(table, host, is_covered);
+        }
+        if !is_covered {
+            self.prepare(host).await;
+        }
     }
 
     /// Issues the certificate for a host name if it is missing or due for renewal.
@@ -252,6 +295,35 @@ impl CertStore {
             }
             (Err(why), _) => tracing::warn!("a certificate can't be used: {why}"),
             (Ok(_), None) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::SystemClock;
+    use crate::model::expose::{ExposeSpec, Mode};
+    use crate::proxy::UntrustedIssuer;
+    use crate::proxy::backend::Backend;
+
+    #[tokio::test]
+    async fn names_below_a_wildcard_take_a_bounded_number_of_certificates() {
+        for (domain, count, last) in
+            [("example.org", 1, "*.example.org"), ("test", WILDCARD_NAMES_MAX, "n149.test")]
+        {
+            let hosts = vec![format!("*.{domain}").parse().unwrap()];
+            let exposed = ExposeSpec { hosts, ..ExposeSpec::new(Mode::Http) };
+            let backend =
+                Arc::new(Backend::new(("default", "web", "http"), exposed, Arc::default()));
+            let table = RoutingTable::new([&backend]);
+            let all =
+                Certificates::new(Arc::new(UntrustedIssuer(SystemClock::shared())), None).unwrap();
+            for number in 0..150 {
+                all.prepare_for_client(&table, &format!("n{number}.{domain}")).await;
+            }
+            assert_eq!(all.0.known.own.read().unwrap().len(), count);
+            assert!(all.0.known.own_cert(last).is_some());
         }
     }
 }

@@ -137,7 +137,8 @@ fn challenge_responses(certificates: &CertificateTable) -> impl Iterator<Item = 
 }
 
 /// The valid certificates. An operator's certificate takes precedence over one that an authority
-/// has signed for the same host names.
+/// has signed for the same host names. Of several with a name, proxies use the last: the newest
+/// that clients already accept.
 fn valid_certificates(certificates: &CertificateTable, now: Timestamp) -> Vec<&Arc<Certificate>> {
     let valid = || certificates.all().filter(|one| now < one.valid_until);
     let given: CoveredHosts<'_> =
@@ -145,7 +146,9 @@ fn valid_certificates(certificates: &CertificateTable, now: Timestamp) -> Vec<&A
     let is_shown = |one: &&Arc<Certificate>| {
         one.origin == CertificateOrigin::Given || !one.hosts.iter().all(|host| given.has(host))
     };
-    valid().filter(is_shown).collect()
+    let mut shown: Vec<_> = valid().filter(is_shown).collect();
+    shown.sort_by_key(|one| (one.valid_from <= now, one.valid_from, one.valid_until));
+    shown
 }
 
 /// The update that an event requires for proxies.
@@ -243,6 +246,19 @@ mod tests {
             valid_from: Timestamp(0),
             valid_until: Timestamp(until),
         }
+    }
+
+    #[test]
+    fn the_newest_certificate_of_a_name_comes_last() {
+        let since = |hosts, from| Certificate {
+            valid_from: Timestamp(from),
+            ..certificate(hosts, CertificateOrigin::Given, 900)
+        };
+        let all =
+            [since(&["www.shop.test", "shop.test"], 1), since(&["shop.test", "www.shop.test"], 50)];
+        let table: CertificateTable = all.into_iter().collect();
+        let last = |now| valid_certificates(&table, Timestamp(now)).pop().unwrap().valid_from.0;
+        assert_eq!([last(49), last(50)], [1, 50]);
     }
 
     #[test]

@@ -83,7 +83,9 @@ impl ProxyService {
     async fn check_host(&self, host: &HostPattern) -> Result<(), Status> {
         let of_server = |addr: &String| {
             let name = addr.rsplit_once(':').map_or(addr.as_str(), |(name, _)| name);
-            name.trim_matches(['[', ']']).eq_ignore_ascii_case(host.as_str())
+            let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
+            name == host.as_str()
+                || name.split_once('.').is_some_and(|(_, domain)| host.domain() == Some(domain))
         };
         let servers = self.consensus.servers().await;
         let mut addrs = servers.iter().flat_map(|s| [&s.server.api_addr, &s.server.rpc_addr]);
