@@ -124,7 +124,12 @@ impl Backend {
         }
         // Spread evenly: each 20th request for 5 %.
         let turn = self.picks.fetch_add(1, Relaxed);
-        let is_canary = (turn % 1000) * replicas.share % 1000 < replicas.share;
+        let position = match self.exposed.balance {
+            // A client must not alternate between two versions.
+            Balance::Source => affinity(context.from, 0) as usize,
+            Balance::RoundRobin | Balance::LeastRequests => turn,
+        };
+        let is_canary = (position % 1000) * replicas.share % 1000 < replicas.share;
         let groups = [(&replicas.stable, 0), (&replicas.canaries, 1)];
         let order = if is_canary { [1, 0] } else { [0, 1] };
         let picked =
@@ -250,6 +255,19 @@ mod tests {
             let each = 2850 / usual.len() as u32;
             assert!(usual.iter().all(|alloc| counts[alloc] == each), "{counts:?}");
         }
+    }
+
+    #[test]
+    fn a_source_stays_with_its_version() {
+        let backend = backend(Balance::Source, &[1, 2], &[9], 200);
+        let is_at_canary = |client: &u32| {
+            let from = IpAddr::V4((0x0a00_0000 + client).into());
+            let context = PickContext { from, sticky_alloc: None, failed: &[], now: 0 };
+            let picks = [(); 10].map(|()| backend.pick(context).unwrap().alloc);
+            assert_eq!(picks, [picks[0]; 10]);
+            picks[0] == 9
+        };
+        assert!((150..250).contains(&(0..1000).filter(is_at_canary).count()));
     }
 
     #[test]

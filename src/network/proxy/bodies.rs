@@ -8,7 +8,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{Request, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
 use tokio::time::Sleep;
 
 use super::backend::ReplicaGuard;
@@ -16,6 +19,8 @@ use super::replica::Http1Conn;
 
 /// How long a client may send nothing in the middle of a request.
 const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a body waits for `100 Continue`, which not every replica sends.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The body of a request.
 #[derive(Debug, Default)]
@@ -26,11 +31,38 @@ pub(super) struct RequestBody {
     /// Whether the idle timeout is disabled.
     may_idle: bool,
     idle_timer: Option<Pin<Box<Sleep>>>,
+    /// Until the replica has sent `100 Continue`.
+    continued: Option<Pin<Box<OwnedNotified>>>,
 }
 
 impl RequestBody {
     pub(super) fn new(body: Incoming, progress: Arc<AtomicUsize>, may_idle: bool) -> Self {
-        Self { body: Some(body), progress, may_idle, idle_timer: None }
+        Self { body: Some(body), progress, may_idle, idle_timer: None, continued: None }
+    }
+
+    /// Delays a request's body until the replica asks for it. The client gets its `100 Continue`
+    /// when the body is first read.
+    pub(super) fn wait_for_continue(request: &mut Request<Self>) {
+        let notify = Arc::new(Notify::new());
+        request.body_mut().continued = Some(Box::pin(notify.clone().notified_owned()));
+        hyper::ext::on_informational(request, move |response| {
+            if response.status() == StatusCode::CONTINUE {
+                notify.notify_one();
+            }
+        });
+    }
+
+    fn poll_continue(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(continued) = &mut self.continued {
+            if continued.as_mut().poll(cx).is_pending() {
+                let timer = self
+                    .idle_timer
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(CONTINUE_TIMEOUT)));
+                ready!(timer.as_mut().poll(cx));
+            }
+            (self.continued, self.idle_timer) = (None, None);
+        }
+        Poll::Ready(())
     }
 }
 
@@ -51,6 +83,7 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        ready!(self.poll_continue(cx));
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         match Pin::new(body).poll_frame(cx) {
             Poll::Ready(frame) => {

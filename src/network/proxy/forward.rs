@@ -1,13 +1,13 @@
 //! Routes a request to its service, forwards it to a replica, and returns the response.
 
 use std::error::Error as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::header::{
-    CONTENT_LENGTH, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER, TRANSFER_ENCODING, UPGRADE,
+    CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION, RETRY_AFTER, TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 use hyper::body::{Body as _, Incoming};
@@ -22,6 +22,7 @@ use super::bodies::{RequestBody, RequestBodyError, ResponseBody, StreamGuard, Up
 use super::headers::{self, ClientOrigin};
 use super::replica::ConnReuse;
 use super::tcp;
+use super::timeout_stream::LastRequest;
 use crate::env::root_source;
 use crate::model::time::Millis;
 
@@ -33,6 +34,7 @@ const SMALL_BODY_BYTES: u64 = 32 << 10;
 const ACME_CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 /// The proxy's health endpoint.
 const HEALTH_PATH: &str = "/.well-known/orch-proxy";
+const UNKNOWN_CODING: &str = "Transfer-Encoding must be chunked; use Content-Encoding to compress";
 
 /// A client's connection.
 #[derive(Debug)]
@@ -40,6 +42,9 @@ pub(super) struct ClientConn {
     pub(super) shared: Arc<Shared>,
     pub(super) thread: usize,
     pub(super) address: IpAddr,
+    /// The proxy's end of it.
+    pub(super) local: SocketAddr,
+    pub(super) last_request: Arc<LastRequest>,
     pub(super) origin: ClientOrigin,
     /// The service port that it connected to; none: requests are routed by name.
     pub(super) port: Option<u16>,
@@ -50,6 +55,7 @@ pub(super) struct ClientConn {
 enum ForwardError {
     Connect,
     NoHost,
+    UnknownCoding,
     Unknown(String),
     Busy(Arc<Backend>),
     NoReplica(Arc<Backend>),
@@ -60,7 +66,7 @@ enum ForwardError {
 }
 
 impl ForwardError {
-    fn response(self) -> Response<ResponseBody> {
+    fn response(self, client: &ClientConn) -> Response<ResponseBody> {
         let (status, text) = match &self {
             Self::Connect => {
                 (StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported here".to_owned())
@@ -68,6 +74,7 @@ impl ForwardError {
             Self::NoHost => {
                 (StatusCode::BAD_REQUEST, "the request needs one header Host".to_owned())
             }
+            Self::UnknownCoding => (StatusCode::NOT_IMPLEMENTED, UNKNOWN_CODING.to_owned()),
             Self::Unknown(what) => {
                 (StatusCode::NOT_FOUND, format!("no service is exposed as {what}"))
             }
@@ -99,6 +106,7 @@ impl ForwardError {
         {
             of.counts.refused.add(status.as_u16());
         }
+        client.shared.errors.record(client.shared.now(), client.address, status.as_u16(), &text);
         let mut response = text_response(status, format!("orch proxy: {text}\n"));
         if status == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -119,18 +127,27 @@ pub(super) async fn handle_request(
     client: Arc<ClientConn>,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
-    match route_request(&client, request).await {
-        Ok(response) => response,
-        Err(refused) => refused.response(),
+    if request.version() < http::Version::HTTP_2 {
+        client.last_request.record(!request.body().is_end_stream());
     }
+    let response =
+        route_request(&client, request).await.unwrap_or_else(|refused| refused.response(&client));
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        client.last_request.clear();
+    }
+    response
 }
 
-/// The host that a request is for, as it was sent.
-fn host(request: &request::Parts) -> Option<HeaderValue> {
+/// The host that a request is for, as it was sent. HTTP/1.0 need not name one: then it is the
+/// proxy's address.
+fn host(request: &request::Parts, local: SocketAddr) -> Option<HeaderValue> {
     if let Some(authority) = request.uri.authority() {
         // As in the header, without a user.
         let host = authority.as_str().rsplit('@').next()?;
         return HeaderValue::from_str(host).ok();
+    }
+    if request.version < http::Version::HTTP_11 && !request.headers.contains_key(HOST) {
+        return SocketAddr::new(local.ip().to_canonical(), local.port()).to_string().parse().ok();
     }
     let mut hosts = request.headers.get_all(HOST).iter();
     hosts.next().filter(|_| hosts.next().is_none()).cloned()
@@ -144,19 +161,21 @@ async fn route_request(
     if request.method == Method::CONNECT {
         return Err(ForwardError::Connect);
     }
-    let host = host(&request).ok_or(ForwardError::NoHost)?;
+    if client.port.is_none() && request.uri.path() == HEALTH_PATH {
+        return Ok(text_response(StatusCode::OK, "ready\n"));
+    }
+    if headers::has_unknown_coding(&request.headers) {
+        return Err(ForwardError::UnknownCoding);
+    }
+    let host = host(&request, client.local).ok_or(ForwardError::NoHost)?;
     let name = host.to_str().map_err(|_| ForwardError::NoHost)?;
     let backend = {
         let path = request.uri.path();
-        if client.port.is_none() {
-            if path == HEALTH_PATH {
-                return Ok(text_response(StatusCode::OK, "ready\n"));
-            }
-            if let Some(token) = path.strip_prefix(ACME_CHALLENGE_PATH)
-                && let Some(answer) = client.shared.certificates.challenge_response(token)
-            {
-                return Ok(text_response(StatusCode::OK, answer));
-            }
+        if client.port.is_none()
+            && let Some(token) = path.strip_prefix(ACME_CHALLENGE_PATH)
+            && let Some(answer) = client.shared.certificates.challenge_response(token)
+        {
+            return Ok(text_response(StatusCode::OK, answer));
         }
         let table = client.shared.table.load();
         let found = match client.port {
@@ -171,10 +190,17 @@ async fn route_request(
     }
     let permit = backend.try_acquire().ok_or_else(|| ForwardError::Busy(backend.clone()))?;
     let before = backend.exposed.sticky.then(|| headers::sticky_alloc(&request.headers, &backend));
-    headers::rewrite_request(&mut request, &host, &client.origin);
+    let trusted = &client.shared.config.trusted;
+    let forwarded = client
+        .origin
+        .trusted
+        .then(|| headers::forwarded_client(&request.headers, trusted))
+        .flatten();
+    headers::rewrite_request(&mut request, &host, &client.origin, forwarded);
+    let from = forwarded.unwrap_or(client.address);
     let began = Instant::now();
     let (permit, before) = (permit.into(), before.flatten());
-    let sent = Forwarding { client, backend: &backend, permit, sticky_alloc: before, secure };
+    let sent = Forwarding { client, from, backend: &backend, permit, sticky_alloc: before, secure };
     let response = sent.send(request, body).await?;
     backend.counts.record_latency(began.elapsed());
     Ok(response)
@@ -205,6 +231,8 @@ enum FailureCause {
     Replica,
     /// The replica accepts no connection, or its host acknowledges nothing.
     Unreachable,
+    /// The replica has closed a reused connection, which says nothing about its health.
+    ClosedIdle,
 }
 
 /// Why one attempt has failed, with the request if it was not sent.
@@ -243,6 +271,8 @@ impl AttemptError {
 /// A request that is being forwarded.
 struct Forwarding<'a> {
     client: &'a Arc<ClientConn>,
+    /// The original client's address.
+    from: IpAddr,
     backend: &'a Arc<Backend>,
     permit: Arc<BackendPermit>,
     /// The allocation that served the client before.
@@ -277,23 +307,28 @@ impl Forwarding<'_> {
         let mut request = Request::from_parts(request, upload);
         let upgrade = request.headers().contains_key(UPGRADE);
         let upgrade = upgrade.then(|| hyper::upgrade::on(&mut request));
-        let reuse = match repeatable {
-            _ if upgrade.is_some() || !is_short => ConnReuse::Dedicated,
+        let expects = !request.body().is_end_stream() && request.headers().contains_key(EXPECT);
+        if expects {
+            RequestBody::wait_for_continue(&mut request);
+        }
+        let mut reuse = match repeatable {
+            _ if upgrade.is_some() || expects || !is_short => ConnReuse::Dedicated,
             true => ConnReuse::Any,
             false => ConnReuse::Fresh,
         };
         let mut next = Some(Box::new(request));
         let mut failed: Vec<u64> = Vec::new();
         let mut why = String::new();
+        let mut same_replica = None;
         while let Some(request) = next.take() {
             let began = client.shared.now();
             let context = PickContext {
-                from: client.address,
+                from: self.from,
                 sticky_alloc: self.sticky_alloc,
                 failed: &failed,
                 now: began,
             };
-            let Some(replica) = backend.pick(context) else {
+            let Some(replica) = same_replica.take().or_else(|| backend.pick(context)) else {
                 return Err(if failed.is_empty() {
                     ForwardError::NoReplica((*backend).clone())
                 } else {
@@ -331,6 +366,10 @@ impl Forwarding<'_> {
                 }
                 Err(AttemptError { why, fault: FailureCause::Client, .. }) => {
                     return Err(ForwardError::ClientAborted((*backend).clone(), why));
+                }
+                Err(AttemptError { why: new, fault: FailureCause::ClosedIdle, unsent }) => {
+                    (why, next) = (new, unsent.or(again));
+                    (same_replica, reuse) = (Some(replica), ConnReuse::New);
                 }
                 Err(AttemptError { why: new, fault, unsent }) => {
                     replica.record_failure(
@@ -370,14 +409,35 @@ impl Forwarding<'_> {
                 Ok(response) => {
                     Ok(response.map(|body| ResponseBody::proxied(body, replica_guard, source)))
                 }
-                Err(error) => Err(AttemptError::sent(error)),
+                Err(error) => {
+                    let mut error = AttemptError::sent(error);
+                    if error.unsent.is_some() && reuse != ConnReuse::New {
+                        error.fault = FailureCause::ClosedIdle;
+                    }
+                    Err(error)
+                }
             };
         }
-        let mut line = match replica.http1_conn(thread, reuse).await {
+        let (mut line, idle_since) = match replica.http1_conn(thread, reuse).await {
             Ok(line) => line,
             Err(error) => return Err(AttemptError::connect(&error, request)),
         };
-        let mut response = line.try_send_request(request).await.map_err(AttemptError::sent)?;
+        let mut response = line.try_send_request(request).await.map_err(|error| {
+            let is_response = error.error().is_parse();
+            let mut error = AttemptError::sent(error);
+            if let Some(since) = idle_since
+                && error.fault == FailureCause::Replica
+                && !is_response
+            {
+                replica.record_idle_close(since.elapsed());
+                error.fault = FailureCause::ClosedIdle;
+            }
+            error
+        })?;
+        if headers::has_unknown_coding(response.headers()) {
+            let why = format!("its {UNKNOWN_CODING}");
+            return Err(AttemptError { why, fault: FailureCause::Replica, unsent: None });
+        }
         let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         headers::rewrite_response(response.headers_mut(), switches);
         match upgrade.filter(|_| switches) {

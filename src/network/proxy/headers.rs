@@ -1,18 +1,22 @@
 //! The headers that a proxy changes: hop-by-hop headers, and those that identify the client to a
 //! replica.
 
+use std::net::{IpAddr, SocketAddr};
+
 use http::header::{
-    CONNECTION, CONTENT_TYPE, COOKIE, EXPECT, FORWARDED, HOST, SET_COOKIE, TE, TRANSFER_ENCODING,
-    UPGRADE,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, FORWARDED, HOST, SET_COOKIE, TE,
+    TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Version, request, uri};
 
 use super::backend::Backend;
+use crate::model::address::AddressRange;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 /// The prefix of all such headers.
@@ -35,6 +39,10 @@ pub(super) struct ClientOrigin {
 
 /// Removes the hop-by-hop headers.
 fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    if headers.remove(TRANSFER_ENCODING).is_some() {
+        // It does not count beside chunks (RFC 9112, 6.3).
+        headers.remove(CONTENT_LENGTH);
+    }
     let named: Vec<HeaderName> = headers
         .get_all(CONNECTION)
         .iter()
@@ -43,9 +51,44 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
         .filter_map(|name| name.trim().parse().ok())
         .filter(|name| name != HOST)
         .collect();
-    for name in named.iter().chain(&[CONNECTION, KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING]) {
+    for name in named.iter().chain(&[CONNECTION, KEEP_ALIVE, PROXY_CONNECTION]) {
         headers.remove(name);
     }
+}
+
+/// Whether a body has a transfer coding other than chunks, which would be lost with its header.
+pub(super) fn has_unknown_coding(headers: &HeaderMap) -> bool {
+    let mut codings =
+        headers.get_all(TRANSFER_ENCODING).iter().filter(|coding| *coding != "identity");
+    codings.next().is_some_and(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"))
+        || codings.next().is_some()
+}
+
+/// The original client of a request from a trusted proxy: the last address in `X-Forwarded-For` that
+/// is not trusted. Earlier ones are only what that client claims.
+pub(super) fn forwarded_client(headers: &HeaderMap, trusted: &[AddressRange]) -> Option<IpAddr> {
+    let lines = headers.get_all(FORWARDED_FOR).iter();
+    let entries = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let parse = |entry| {
+        let text = str::from_utf8(entry).ok()?.trim();
+        text.parse().or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip())).ok()
+    };
+    let mut client = None;
+    for address in entries.rev().map_while(parse).map(|address| address.to_canonical()) {
+        client = Some(address);
+        if !trusted.iter().any(|range| range.contains(address)) {
+            break;
+        }
+    }
+    client
+}
+
+/// Whether replicas take a header for a proxy's statement about the client. CGI and its
+/// successors don't distinguish `_` from `-`.
+fn describes_client(name: &HeaderName) -> bool {
+    let matches = |name: &str| name.starts_with(FORWARDED_PREFIX) || REAL_IP == name;
+    let name = name.as_str();
+    matches(name) || (name.contains('_') && matches(&name.replace('_', "-")))
 }
 
 /// Whether the client uses TLS; the header counts only from a trusted proxy.
@@ -68,7 +111,9 @@ pub(super) fn wants_upgrade(request: &request::Parts) -> bool {
 /// Whether a request is a call of gRPC, which needs HTTP/2 all the way.
 pub(super) fn is_grpc(request: &request::Parts) -> bool {
     let kind = request.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-    request.version == Version::HTTP_2 && kind.is_some_and(|k| k.starts_with(b"application/grpc"))
+    // Not gRPC-Web, which is made for HTTP/1.1.
+    let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
+    request.version == Version::HTTP_2 && matches!(rest, Some([] | [b'+' | b';' | b' ', ..]))
 }
 
 /// Rewrites a request's headers for the replica.
@@ -76,6 +121,7 @@ pub(super) fn rewrite_request(
     request: &mut request::Parts,
     host: &HeaderValue,
     origin: &ClientOrigin,
+    forwarded_client: Option<IpAddr>,
 ) {
     let (upgrade, grpc) = (wants_upgrade(request), is_grpc(request));
     let headers = &mut request.headers;
@@ -85,7 +131,10 @@ pub(super) fn rewrite_request(
         headers.insert(UPGRADE, protocol);
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     }
-    headers.remove(EXPECT);
+    // Only these clients can be sent `100 Continue`.
+    if request.version != Version::HTTP_11 {
+        headers.remove(EXPECT);
+    }
     if headers.remove(TE).is_some() && grpc {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
@@ -97,12 +146,18 @@ pub(super) fn rewrite_request(
         address = HeaderValue::from_bytes(&all).unwrap_or(address);
     } else {
         headers.remove(FORWARDED);
-        let forwarded = headers.keys().filter(|name| name.as_str().starts_with(FORWARDED_PREFIX));
+        let forwarded = headers.keys().filter(|name| describes_client(name));
         for name in forwarded.cloned().collect::<Vec<_>>() {
             headers.remove(name);
         }
     }
     headers.insert(FORWARDED_FOR, address);
+    // A cloud's balancer adds to `X-Forwarded-For`, but passes on a client's own `X-Real-IP`.
+    if let Some(client) = forwarded_client.and_then(|client| client.to_string().parse().ok()) {
+        headers.insert(REAL_IP, client);
+    } else {
+        headers.entry(REAL_IP).or_insert_with(|| origin.address.clone());
+    }
     headers.entry(FORWARDED_PROTO).or_insert_with(|| origin.proto.clone());
     headers.entry(FORWARDED_PORT).or_insert_with(|| origin.port.clone());
     headers.entry(FORWARDED_HOST).or_insert_with(|| host.clone());
@@ -186,7 +241,12 @@ mod tests {
 
     fn passed(request: request::Builder, trusted: bool) -> request::Parts {
         let mut parts = request.body(()).unwrap().into_parts().0;
-        rewrite_request(&mut parts, &HeaderValue::from_static("shop.example"), &origin(trusted));
+        rewrite_request(
+            &mut parts,
+            &HeaderValue::from_static("shop.example"),
+            &origin(trusted),
+            None,
+        );
         parts
     }
 
@@ -221,13 +281,13 @@ mod tests {
             .header("keep-alive", "timeout=5")
             .header("te", "trailers")
             .header("upgrade", "h2c")
-            .header("transfer-encoding", "chunked")
-            .header("expect", "100-continue");
+            .header("transfer-encoding", "chunked");
         let parts = passed(request, false);
         assert_eq!(parts.uri, "/a?b=c");
         let names: Vec<_> = parts.headers.keys().map(HeaderName::as_str).collect();
         let wanted = [
             "x-forwarded-for",
+            "x-real-ip",
             "x-forwarded-proto",
             "x-forwarded-port",
             "x-forwarded-host",

@@ -21,9 +21,13 @@ mod timeout_stream;
 mod replica;
 mod table;
 mod tcp;
-mod keepalive;
+mod replica_stream;
+mod liveness;
+mod error_log;
 mod web;
 mod workers;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -38,6 +42,7 @@ use tokio_util::task::TaskTracker;
 
 pub use self::certificates::{Certificates, Issuer};
 pub use self::cluster::{ProxyRpcClient, UntrustedIssuer};
+use self::error_log::ErrorLog;
 use self::listeners::ProxyListener;
 pub use self::metrics::{BackendMetrics, ProxyMetrics, ReplicaMetrics};
 use self::table::RoutingTable;
@@ -68,6 +73,7 @@ struct Shared {
     connections: Arc<Semaphore>,
     /// The connections and requests in flight.
     tasks: TaskTracker,
+    errors: ErrorLog,
     started: Instant,
     /// No new connections, and no new requests on those that are open.
     stop: CancellationToken,
@@ -93,6 +99,7 @@ impl Proxy {
             workers: OnceLock::new(),
             connections: Arc::new(Semaphore::new(connections_max)),
             tasks: TaskTracker::new(),
+            errors: ErrorLog::default(),
             started: Instant::now(),
             stop: CancellationToken::new(),
         }));

@@ -71,9 +71,10 @@ fn reconcile(shared: &Arc<Shared>, backends: &mut Backends, changed: ChangedServ
         }
     }
     if is_new {
-        let table = RoutingTable::new(backends.values().flatten());
+        let table = Arc::new(RoutingTable::new(backends.values().flatten()));
+        // First, so that a new port's first client finds its service.
+        shared.table.store(table.clone());
         sync_listeners(shared, &table);
-        shared.table.store(Arc::new(table));
     }
 }
 
@@ -159,7 +160,10 @@ fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
     let named = named.into_iter().filter(|(port, _)| table.has_names() && *port > 0);
     // Those with a name come last: they win if both want the same port.
     let services = table.ports.keys().map(|port| (*port, ListenerKind::Service(*port)));
-    let wanted: BTreeMap<u16, ListenerKind> = services.chain(named).collect();
+    // For the health endpoint, unless a service has that port.
+    let health = (http > 0 && !table.all().is_empty()).then_some((http, ListenerKind::Http));
+    let wanted: BTreeMap<u16, ListenerKind> =
+        health.into_iter().chain(services).chain(named).collect();
     let mut listeners = lock(&shared.listeners);
     if shared.stop.is_cancelled() {
         return;

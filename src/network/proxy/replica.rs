@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::bodies::RequestBody;
 use super::counters::StatusCounters;
-use super::keepalive::{KeepaliveStream, set_ack_timeout};
+use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
 use super::lock;
+use super::replica_stream::ReplicaStream;
 
 /// Timeout for connecting to a replica.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,8 +30,10 @@ const EJECTION_BASE_MS: u64 = 2_000;
 const EJECTION_CAP_MS: u64 = 60_000;
 /// How long a replica stays ejected while one trial request tests it.
 const TRIAL_MS: u64 = 2_000;
-/// After this idle time, the replica may be about to close a connection.
-const FRESH_PERIOD: Duration = Duration::from_secs(1);
+/// After this idle time, a replica may be about to close a connection.
+const FRESH_MS: u64 = 1_000;
+/// The same for a replica that was seen to close one sooner.
+const SHORT_FRESH_MS: u64 = 20;
 /// An idle connection is closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a connection to become ready for its next request.
@@ -40,8 +42,8 @@ const READY_TIMEOUT: Duration = Duration::from_millis(20);
 const IDLE_MAX: usize = 256;
 /// Requests at a time on one HTTP/2 connection to a replica. Internal.
 const STREAMS_MAX: usize = 100;
-/// Interval of checks whether an HTTP/2 connection is still alive.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// The HTTP/2 window of a response. It is fixed, since adapting it takes pings.
+const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 
 /// An HTTP/1.1 connection: one request at a time.
 pub(super) type Http1Conn = http1::SendRequest<RequestBody>;
@@ -53,6 +55,8 @@ pub(super) enum ConnReuse {
     Any,
     /// Only a recently used one: the request can't be retried.
     Fresh,
+    /// None, since one was closed by the replica; later requests may reuse the new one.
+    New,
     /// None: it gets its own, from which the replica may read slowly. For long uploads and
     /// upgrades.
     Dedicated,
@@ -81,6 +85,8 @@ pub(super) struct Replica {
     /// Start and end of its ejection, in milliseconds since the proxy's start.
     ejected_at: AtomicU64,
     ejected_until: AtomicU64,
+    /// The idle time up to which a connection is fresh.
+    fresh_ms: AtomicU64,
     /// By thread, with the time of the last response.
     idle: Vec<Mutex<VecDeque<(Http1Conn, Instant)>>>,
     http2_conns: Vec<Mutex<Vec<Http2Conn>>>,
@@ -98,6 +104,7 @@ impl Replica {
             failures: AtomicU32::new(0),
             ejected_at: AtomicU64::new(0),
             ejected_until: AtomicU64::new(0),
+            fresh_ms: AtomicU64::new(FRESH_MS),
             idle: (0..threads).map(|_| Mutex::default()).collect(),
             http2_conns: (0..threads).map(|_| Mutex::default()).collect(),
         }
@@ -153,34 +160,48 @@ impl Replica {
     }
 
     /// A connection that is ready for a request: an idle one of this thread, or a new one.
+    /// An idle one comes with the time of its last response.
     pub(super) async fn http1_conn(
         &self,
         thread: usize,
         reuse: ConnReuse,
-    ) -> io::Result<Http1Conn> {
-        if let Some(idle) = self.idle.get(thread).filter(|_| reuse != ConnReuse::Dedicated) {
+    ) -> io::Result<(Http1Conn, Option<Instant>)> {
+        if let Some(idle) =
+            self.idle.get(thread).filter(|_| matches!(reuse, ConnReuse::Any | ConnReuse::Fresh))
+        {
             loop {
                 let Some((mut conn, since)) = lock(idle).pop_back() else { break };
-                if reuse == ConnReuse::Fresh && since.elapsed() > FRESH_PERIOD {
+                if reuse == ConnReuse::Fresh
+                    && since.elapsed() > Duration::from_millis(self.fresh_ms.load(Relaxed))
+                {
                     // All others are older.
                     lock(idle).push_back((conn, since));
                     break;
                 }
                 if conn.is_ready() {
-                    return Ok(conn);
+                    return Ok((conn, Some(since)));
                 }
                 // Its last response has ended, which its own task may not have noticed yet. It is of no use
                 // if the replica answered before it had the whole request.
                 let ready = async { !conn.is_closed() && conn.ready().await.is_ok() };
                 if timeout(READY_TIMEOUT, ready).await.unwrap_or_default() {
-                    return Ok(conn);
+                    return Ok((conn, Some(since)));
                 }
             }
         }
         let stream = self.connect().await?;
-        match reuse {
-            ConnReuse::Dedicated => open_http1(stream).await,
-            ConnReuse::Any | ConnReuse::Fresh => open_http1(KeepaliveStream::new(stream)?).await,
+        let stream = if reuse == ConnReuse::Dedicated {
+            ReplicaStream::for_streams(stream, STREAM_SILENCE)?
+        } else {
+            ReplicaStream::for_short_requests(stream)
+        };
+        Ok((open_http1(stream).await?, None))
+    }
+
+    /// Records that it has closed a connection after this idle time, just as a request was sent.
+    pub(super) fn record_idle_close(&self, idle: Duration) {
+        if idle <= 2 * Duration::from_millis(FRESH_MS) {
+            self.fresh_ms.store(SHORT_FRESH_MS, Relaxed);
         }
     }
 
@@ -214,12 +235,11 @@ impl Replica {
             return Ok(bundle);
         }
         let stream = self.connect().await?;
-        set_ack_timeout(&stream)?;
+        let stream = ReplicaStream::for_streams(stream, ACK_TIMEOUT)?;
         let handshake = http2::Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
-            .adaptive_window(true)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            // So that clients that don't read hold up no others.
+            .initial_connection_window_size(STREAM_WINDOW_BYTES * STREAMS_MAX as u32)
             .handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection);
@@ -229,10 +249,11 @@ impl Replica {
     }
 }
 
-async fn open_http1(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> io::Result<Http1Conn> {
-    let handshake = http1::Builder::new().handshake(TokioIo::new(stream));
+async fn open_http1(stream: ReplicaStream) -> io::Result<Http1Conn> {
+    let handshake = http1::Builder::new()
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .allow_spaces_after_header_name_in_responses(true)
+        .handshake(TokioIo::new(stream));
     let (conn, connection) = handshake.await.map_err(io::Error::other)?;
     tokio::spawn(connection.with_upgrades());
     Ok(conn)

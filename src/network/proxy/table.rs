@@ -17,6 +17,8 @@ pub(super) struct RoutingTable {
     /// Wildcard routes, by domain.
     domains: BTreeMap<String, Vec<Route>>,
     any: Vec<Route>,
+    /// The highest priority of any route.
+    top_priority: u32,
 }
 
 #[derive(Debug)]
@@ -40,6 +42,7 @@ impl RoutingTable {
             if !exposed.is_routed_by_name() {
                 continue;
             }
+            table.top_priority = table.top_priority.max(exposed.priority);
             let whole = [PathPrefix::default()];
             let paths = if exposed.paths.is_empty() { &whole[..] } else { &exposed.paths };
             for path in paths {
@@ -62,8 +65,7 @@ impl RoutingTable {
         }
         let lists = table.hosts.values_mut().chain(table.domains.values_mut());
         for routes in lists.chain([&mut table.any]) {
-            let rank = |route: &Route| (route.backend.exposed.priority, route.path.as_str().len());
-            routes.sort_by_key(|route| std::cmp::Reverse(rank(route)));
+            routes.sort_by_key(|route| std::cmp::Reverse(route.path.as_str().len()));
         }
         table
     }
@@ -85,7 +87,15 @@ impl RoutingTable {
             || domain.is_some_and(|domain| self.domains.contains_key(domain))
     }
 
-    /// The service for a host name, as it was sent, and a path.
+    /// The wildcard by which a host name is routed, unless a route has the name itself.
+    pub(super) fn wildcard_of(&self, host: &str) -> Option<String> {
+        let (_, domain) = host.split_once('.')?;
+        (!self.hosts.contains_key(host) && self.domains.contains_key(domain))
+            .then(|| format!("*.{domain}"))
+    }
+
+    /// The service for a host name, as it was sent, and a path. The nearest host and then the
+    /// longest path choose the project; priorities count only within it.
     pub(super) fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
         let host = normalize_host(host);
         let domain = host.split_once('.').and_then(|(_, domain)| self.domains.get(domain));
@@ -95,9 +105,18 @@ impl RoutingTable {
                 || named().next().is_none()
                 || named().any(|route| route.backend.project == backend.project)
         };
-        let any = || self.any.iter().find(|route| route.path.matches(path) && may_answer(route));
-        let found = named().find(|route| route.path.matches(path)).or_else(any);
-        found.map(|route| &route.backend)
+        let any = self.any.iter().filter(|route| route.path.matches(path) && may_answer(route));
+        let mut matching =
+            named().filter(|route| route.path.matches(path)).chain(any).map(|route| &route.backend);
+        let mut best = matching.next()?;
+        while best.exposed.priority < self.top_priority
+            && let Some(other) = matching.next()
+        {
+            if other.project == best.project && other.exposed.priority > best.exposed.priority {
+                best = other;
+            }
+        }
+        Some(best)
     }
 }
 
@@ -159,6 +178,26 @@ mod tests {
         }
         assert!(table.has_host("anna.example") && !table.has_host("other"));
         assert!(RoutingTable::new(&all[1..]).find("other", "/").is_none());
+    }
+
+    #[test]
+    fn priority_compares_the_routes_of_one_project() {
+        let shop = backend("shop", &["shop.example"], &["/status/all"], 1);
+        for hosts in [&[][..], &["*.example"], &["shop.example"]] {
+            for (project, priority, job) in
+                [("default", 2, "rival"), ("default", 1, "shop"), ("other", 2, "shop")]
+            {
+                let exposed = backend("", hosts, &["/status"], priority).exposed.clone();
+                let rival =
+                    Arc::new(Backend::new((project, "rival", "http"), exposed, Arc::default()));
+                let table = RoutingTable::new([&rival, &shop]);
+                assert_eq!(
+                    table.find("shop.example", "/status/all").unwrap().job,
+                    job,
+                    "{hosts:?}"
+                );
+            }
+        }
     }
 
     #[test]

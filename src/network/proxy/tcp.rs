@@ -5,19 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 
 use super::Shared;
 use super::backend::{Backend, PickContext, ReplicaGuard};
+use super::replica_stream::ReplicaStream;
 
 /// Bytes of a buffer, one for each direction.
 const BUFFER_BYTES: usize = 16 << 10;
-/// TCP keepalive: the idle time before the first probe, the number of probes, and their interval.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
-const KEEPALIVE_PROBES: u32 = 4;
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the host of a client, or of a replica behind a TCP port, may be silent.
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Copies in both directions until both have ended.
 pub(super) async fn relay(
@@ -31,14 +29,6 @@ pub(super) async fn relay(
     }
 }
 
-/// Enables TCP keepalive, so that an idle connection to a dead peer is closed.
-pub(super) fn enable_keepalive(stream: &TcpStream) {
-    let _ = sockopt::set_socket_keepalive(stream, true);
-    let _ = sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE);
-    let _ = sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES);
-    let _ = sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL);
-}
-
 /// Forwards a client's connection to a replica. Nothing was sent yet, so every replica may be
 /// tried.
 pub(super) async fn forward_connection(
@@ -47,8 +37,12 @@ pub(super) async fn forward_connection(
     client: TcpStream,
     from: IpAddr,
 ) {
+    let refuse = |why: &str| {
+        backend.counts.refused.add(503);
+        shared.errors.record(shared.now(), from, 503, &format!("{} {why}", backend.name()));
+    };
     let Some(entered) = backend.try_acquire() else {
-        return backend.counts.refused.add(503);
+        return refuse("has reached max_requests");
     };
     let entered = Arc::new(entered);
     let mut failed = Vec::new();
@@ -56,14 +50,14 @@ pub(super) async fn forward_connection(
         let began = shared.now();
         let asking = PickContext { from, sticky_alloc: None, failed: &failed, now: began };
         let Some(replica) = backend.pick(asking) else {
-            return backend.counts.refused.add(503);
+            return refuse("has no replica that accepts a connection");
         };
         let given = ReplicaGuard::new(entered.clone(), replica.clone());
-        match replica.connect().await {
+        let stream = replica.connect().await;
+        match stream.and_then(|stream| ReplicaStream::for_streams(stream, SILENCE_TIMEOUT)) {
             Ok(stream) => {
                 replica.record_success();
                 replica.accepted.fetch_add(1, Relaxed);
-                enable_keepalive(&stream);
                 relay(client, stream).await;
                 drop(given);
                 return;

@@ -1,13 +1,19 @@
 //! A client's connection that times out if the client sends nothing at first, or stops reading for
 //! too long.
+//!
+//! For HTTP/1 it also handles the end of the connection. A client that half-closes sends the same
+//! FIN as one that gives up; the first does so right after its request. And closing with unread data
+//! resets the connection, which can destroy the response to an upload (RFC 9112, 9.6).
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep, sleep};
 
 /// How long a write to a client may be blocked.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -17,6 +23,33 @@ const PROTOCOL_DETECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
+/// A client that closes within this time after its request still gets the response.
+const HALF_CLOSE_PERIOD: Duration = Duration::from_secs(1);
+/// How long that response may pause, since the client may be gone after all.
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the rest of an upload is discarded before the connection is closed.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The last HTTP/1 request of a connection.
+#[derive(Debug, Default)]
+pub(super) struct LastRequest {
+    exists: AtomicBool,
+    has_body: AtomicBool,
+}
+
+impl LastRequest {
+    pub(super) fn record(&self, has_body: bool) {
+        self.exists.store(true, Relaxed);
+        self.has_body.store(has_body, Relaxed);
+    }
+
+    /// The connection has switched to another protocol.
+    pub(super) fn clear(&self) {
+        self.exists.store(false, Relaxed);
+        self.has_body.store(false, Relaxed);
+    }
+}
+
 /// A stream whose first read and whose writes fail after a while without progress.
 #[derive(Debug)]
 pub(super) struct TimeoutStream<S> {
@@ -24,14 +57,26 @@ pub(super) struct TimeoutStream<S> {
     /// Until the protocol is known: the timer, and how many bytes of the preface have arrived.
     detecting: Option<(Pin<Box<Sleep>>, usize)>,
     write_timer: Option<Pin<Box<Sleep>>>,
+    last_request: Arc<LastRequest>,
+    last_read: Instant,
+    /// A byte that was read while watching for the end.
+    read_ahead: Option<u8>,
+    /// Set once the client has closed its half.
+    half_closed_timer: Option<Pin<Box<Sleep>>>,
+    linger_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> TimeoutStream<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub(super) fn new(stream: S, last_request: Arc<LastRequest>) -> Self {
         Self {
             stream,
-            detecting: Some((Box::pin(tokio::time::sleep(PROTOCOL_DETECT_TIMEOUT)), 0)),
+            detecting: Some((Box::pin(sleep(PROTOCOL_DETECT_TIMEOUT)), 0)),
             write_timer: None,
+            last_request,
+            last_read: Instant::now(),
+            read_ahead: None,
+            half_closed_timer: None,
+            linger_timer: None,
         }
     }
 
@@ -55,9 +100,68 @@ impl<S> TimeoutStream<S> {
             self.write_timer = None;
             return done;
         }
-        let stalled =
-            self.write_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(WRITE_TIMEOUT)));
+        let stalled = self.write_timer.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
         stalled.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl<S: AsyncRead + Unpin> TimeoutStream<S> {
+    /// Fails if an HTTP/1 client has given up. hyper does not read while a response is pending, but
+    /// it flushes whenever its task is woken.
+    fn check_client(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if !self.last_request.exists.load(Relaxed)
+            || self.read_ahead.is_some()
+            || self.linger_timer.is_some()
+        {
+            return Ok(());
+        }
+        if self.half_closed_timer.is_none() {
+            let mut byte = [0];
+            let mut buffer = ReadBuf::new(&mut byte);
+            match Pin::new(&mut self.stream).poll_read(cx, &mut buffer) {
+                Poll::Pending => return Ok(()),
+                // That one is TLS without `close_notify`.
+                Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                    return Err(error);
+                }
+                Poll::Ready(_) => self.read_ahead = buffer.filled().first().copied(),
+            }
+            // This may have taken the readiness that hyper's own read waits for.
+            cx.waker().wake_by_ref();
+            if self.read_ahead.is_some() {
+                return Ok(());
+            }
+            if self.last_read.elapsed() > HALF_CLOSE_PERIOD {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+        }
+        let timer =
+            self.half_closed_timer.get_or_insert_with(|| Box::pin(sleep(HALF_CLOSED_TIMEOUT)));
+        if timer.as_mut().poll(cx).is_ready() {
+            Err(io::ErrorKind::TimedOut.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn on_write(&mut self) {
+        if let Some(timer) = &mut self.half_closed_timer {
+            timer.as_mut().reset(Instant::now() + HALF_CLOSED_TIMEOUT);
+        }
+    }
+
+    /// Discards what the client sends until it closes, for a limited time.
+    fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let timer = self.linger_timer.get_or_insert_with(|| Box::pin(sleep(LINGER_TIMEOUT)));
+        let mut discarded = [0; 16 << 10];
+        while timer.as_mut().poll(cx).is_pending() {
+            let mut buffer = ReadBuf::new(&mut discarded);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
+            if read.is_err() || buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(())
     }
 }
 
@@ -68,7 +172,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        let read = match self.read_ahead.take_if(|_| buffer.remaining() > 0) {
+            Some(byte) => {
+                buffer.put_slice(&[byte]);
+                Poll::Ready(Ok(()))
+            }
+            None => Pin::new(&mut self.stream).poll_read(cx, buffer),
+        };
+        if read.is_ready() {
+            self.last_read = Instant::now();
+        }
         if let Some((left, _)) = &mut self.detecting {
             match read {
                 Poll::Ready(_) => {
@@ -83,12 +196,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.on_write();
         let done = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.with_write_timeout(cx, done)
     }
@@ -98,6 +212,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.on_write();
         let done = Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
         self.with_write_timeout(cx, done)
     }
@@ -108,11 +223,18 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = Pin::new(&mut self.stream).poll_flush(cx);
+        self.check_client(cx)?;
         self.with_write_timeout(cx, done)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        if self.linger_timer.is_none() {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+        }
+        if self.last_request.has_body.load(Relaxed) {
+            ready!(self.poll_linger(cx));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -128,7 +250,7 @@ mod tests {
             [("", false), ("P", false), ("PRI * HTTP/1.1", true), ("GET", true)]
         {
             let (ours, mut client) = tokio::io::duplex(100);
-            let mut ours = TimeoutStream::new(ours);
+            let mut ours = TimeoutStream::new(ours, Arc::default());
             client.write_all(first.as_bytes()).await.unwrap();
             let mut all = [0; 100];
             if !first.is_empty() {
@@ -138,7 +260,7 @@ mod tests {
             assert_eq!(more.is_err(), is_known, "{first}: {more:?}");
         }
         let (ours, mut client) = tokio::io::duplex(100);
-        let mut ours = TimeoutStream::new(ours);
+        let mut ours = TimeoutStream::new(ours, Arc::default());
         for part in PREFACE.chunks(5) {
             client.write_all(part).await.unwrap();
             ours.read_exact(&mut vec![0; part.len()]).await.unwrap();
@@ -151,7 +273,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_is_given_up() {
         let (ours, mut client) = tokio::io::duplex(10);
-        let mut ours = TimeoutStream::new(ours);
+        let mut ours = TimeoutStream::new(ours, Arc::default());
         ours.write_all(&[0; 10]).await.unwrap();
         let mut buffer = [0; 10];
         let (wrote, read) = tokio::join!(ours.write_all(&[0; 10]), async {

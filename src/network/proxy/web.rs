@@ -16,6 +16,7 @@ use super::Shared;
 use super::forward::{self, ClientConn};
 use super::headers::ClientOrigin;
 use super::listeners::ListenerKind;
+use super::liveness::enable_keepalive;
 use super::tcp;
 use super::timeout_stream::TimeoutStream;
 use super::workers::AcceptedConn;
@@ -34,20 +35,18 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
     let AcceptedConn { stream, from, kind, permit } = accepted;
     let Ok(stream) = TcpStream::from_std(stream) else { return };
     let _ = stream.set_nodelay(true);
-    tcp::enable_keepalive(&stream);
+    let _ = enable_keepalive(&stream, tcp::SILENCE_TIMEOUT);
+    let Ok(local) = stream.local_addr() else { return };
     let address = from.ip().to_canonical();
-    let port = match kind {
-        ListenerKind::Http => shared.config.http_port,
-        ListenerKind::Https => shared.config.https_port,
-        ListenerKind::Service(port) => port,
-    };
     let text = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
     let client = ClientConn {
         thread,
         address,
+        local,
+        last_request: Arc::default(),
         origin: ClientOrigin {
             address: text(address.to_string()),
-            port: text(port.to_string()),
+            port: local.port().into(),
             proto: HeaderValue::from_static(if kind == ListenerKind::Https {
                 "https"
             } else {
@@ -92,6 +91,8 @@ async fn http(client: ClientConn, stream: impl AsyncRead + AsyncWrite + Unpin + 
     builder
         .http1()
         .timer(TokioTimer::new())
+        // `TimeoutStream` detects a client that has given up.
+        .half_close(true)
         .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(PROXY_HEAD_BYTES_MAX)
         .max_headers(PROXY_HEADERS_MAX);
@@ -103,13 +104,13 @@ async fn http(client: ClientConn, stream: impl AsyncRead + AsyncWrite + Unpin + 
         .max_concurrent_streams(PROXY_STREAMS_MAX)
         .max_header_list_size(PROXY_HEAD_BYTES_MAX as u32)
         .adaptive_window(true);
+    let stream = TokioIo::new(TimeoutStream::new(stream, client.last_request.clone()));
     let client = Arc::new(client);
     let stop = client.shared.stop.clone();
     let service = service_fn(move |request| {
         let client = client.clone();
         async move { Ok::<_, Infallible>(forward::handle_request(client, request).await) }
     });
-    let stream = TokioIo::new(TimeoutStream::new(stream));
     let mut connection = std::pin::pin!(builder.serve_connection_with_upgrades(stream, service));
     let ended = tokio::select! {
         ended = &mut connection => ended,

@@ -1,0 +1,170 @@
+//! A connection to a replica. It fails soon after the replica's host dies, and still delivers what
+//! a replica sent before it closed the connection, such as the refusal of an upload.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+use super::liveness::LivenessCheck;
+
+#[derive(Debug)]
+pub(super) struct ReplicaStream {
+    stream: TcpStream,
+    liveness: LivenessCheck,
+    /// Whether everything that the replica sent has been read.
+    is_at_end: bool,
+}
+
+impl ReplicaStream {
+    /// For requests that fit into the host's window.
+    pub(super) fn for_short_requests(stream: TcpStream) -> Self {
+        Self { stream, liveness: LivenessCheck::for_short_requests(), is_at_end: false }
+    }
+
+    /// For any amount of data, which the host has to acknowledge in time while it has space for it.
+    pub(super) fn for_streams(stream: TcpStream, ack_timeout: Duration) -> io::Result<Self> {
+        let liveness = LivenessCheck::for_streams(&stream, ack_timeout)?;
+        Ok(Self { stream, liveness, is_at_end: false })
+    }
+}
+
+impl AsyncRead for ReplicaStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (this, space) = (self.get_mut(), buffer.remaining());
+        if Pin::new(&mut this.stream).poll_read(cx, buffer)?.is_ready() {
+            this.is_at_end = buffer.remaining() == space;
+            return Poll::Ready(this.liveness.on_read(&this.stream));
+        }
+        this.liveness.poll(&this.stream, cx)?;
+        Poll::Pending
+    }
+}
+
+impl AsyncWrite for ReplicaStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        this.liveness.on_write(&this.stream)?;
+        let written = Pin::new(&mut this.stream).poll_write_vectored(cx, parts);
+        // The task need not read again before the timer expires.
+        this.liveness.poll(&this.stream, cx)?;
+        match written {
+            // The reader reports the end, after the replica's last bytes.
+            Poll::Ready(Err(error))
+                if !this.is_at_end
+                    && matches!(
+                        error.kind(),
+                        ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+                    ) =>
+            {
+                Poll::Ready(Ok(parts.iter().map(|part| part.len()).sum()))
+            }
+            written => written,
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use rustix::net::sockopt;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    async fn connection(address: &str) -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind(address).await.unwrap();
+        let ours = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (ours, listener.accept().await.unwrap().0)
+    }
+
+    /// Whether the host is probed after some quiet seconds, and for how many it may be silent.
+    async fn after(seconds: u32, ours: &mut ReplicaStream) -> (bool, u32) {
+        assert!(timeout(seconds * SECOND, ours.read(&mut [0])).await.is_err());
+        let silent = sockopt::tcp_user_timeout(&ours.stream).unwrap();
+        (sockopt::socket_keepalive(&ours.stream).unwrap(), silent / 1000)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_is_probed_while_a_response_is_late_or_pauses() {
+        let (ours, mut replica) = connection("127.0.0.1:0").await;
+        let mut ours = ReplicaStream::for_short_requests(ours);
+        for is_late in [true, false, true] {
+            ours.write_all(b"?").await.unwrap();
+            assert_eq!(after(2, &mut ours).await, (false, 3));
+            if is_late {
+                assert_eq!(after(4, &mut ours).await, (true, 10));
+            }
+            replica.write_all(b"!").await.unwrap();
+            assert_eq!(ours.read_u8().await.unwrap(), b'!');
+            assert_eq!(after(8, &mut ours).await, (true, 30));
+        }
+    }
+
+    /// Runs itself in a network namespace of its own, whose only link it takes down.
+    #[tokio::test]
+    async fn a_stream_to_a_dead_host_fails() {
+        if std::env::var_os("ORCH_TEST_NAMESPACE").is_none() {
+            let mut inside = Command::new("unshare");
+            inside.args(["--map-root-user", "--net"]).arg(std::env::current_exe().unwrap());
+            inside.arg("a_stream_to_a_dead_host_fails").env("ORCH_TEST_NAMESPACE", "1");
+            let output = inside.output().unwrap();
+            return assert!(
+                String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
+                "{output:?}"
+            );
+        }
+        let link = |state| {
+            assert!(
+                Command::new("ip").args(["link", "set", "lo", state]).status().unwrap().success()
+            );
+        };
+        link("up");
+        let connections = [connection("127.0.0.1:0").await, connection("[::1]:0").await];
+        link("down");
+        for (ours, _replica) in connections {
+            let mut ours = ReplicaStream::for_streams(ours, SECOND).unwrap();
+            assert!(sockopt::socket_keepalive(&ours.stream).unwrap());
+            ours.write_all(b"?").await.unwrap();
+            let error = timeout(60 * SECOND, ours.read_u8()).await.unwrap().unwrap_err();
+            // Not the kernel's own timeout.
+            assert_eq!((error.kind(), error.raw_os_error()), (ErrorKind::TimedOut, None));
+        }
+    }
+}
