@@ -7,27 +7,27 @@ use serde_json::{Map, Value, json};
 use super::finding::{FindingCollector, Weight};
 use super::names::with_hash;
 use super::ports::TaskPorts;
+use crate::model::address::AddressRange;
 use crate::model::expose::{HostPattern, PathPrefix};
+use crate::model::htpasswd::PasswordFile;
 use crate::model::name::GroupName;
 
 /// The prefix of all labels of marathon-lb.
 const PREFIX: &str = "HAPROXY_";
 /// Port labels without an equivalent, each with its severity, reason and remedy.
 const UNSUPPORTED_LABELS: &[(&str, Weight, &str, &str)] = &[
-    ("AUTH", Weight::Essential, "proxies ask for no password", "let the app ask for it"),
-    (
-        "BACKEND_NETWORK_ALLOWED_ACL",
-        Weight::Essential,
-        "proxies admit all addresses",
-        "use a firewall, or a group of proxies that only these can reach",
-    ),
     (
         "SSL_CERT",
         Weight::Lost,
         "proxies share the certificates of the cluster",
         "orch certificate add FILE, and callers use port 443",
     ),
-    ("USE_HSTS", Weight::Lost, "proxies add no such header", "let the app send it"),
+    (
+        "HTTP_BACKEND_REVPROXY_PATH",
+        Weight::Lost,
+        "proxies don't rewrite the Location of a redirect",
+        "let the app read its path from X-Forwarded-Prefix",
+    ),
 ];
 
 /// An app's marathon-lb labels, by port and setting; labels of the whole app have no port.
@@ -208,7 +208,78 @@ fn expose_port(
     if let Some(weight) = weight.filter(|weight| *weight > 1 && !hosts.is_empty()) {
         entry.insert("priority".into(), json!(weight.min(1_000_000)));
     }
+    add_access_rules(labels, number, &mut entry, notes);
+    if is_http {
+        add_rewrite_rules(labels, number, &mut entry, notes);
+    }
     entry
+}
+
+fn add_access_rules(
+    labels: &mut LbLabels<'_>,
+    number: usize,
+    entry: &mut Map<String, Value>,
+    notes: &mut FindingCollector,
+) {
+    let label = "BACKEND_NETWORK_ALLOWED_ACL";
+    if let Some(ranges) = labels.take(number, label) {
+        let (mut ranges, wrong): (Vec<&str>, Vec<&str>) =
+            ranges.split_whitespace().partition(|range| range.parse::<AddressRange>().is_ok());
+        if !wrong.is_empty() {
+            let remedy = "list the addresses of callers in allow under expose";
+            notes.essential(&field(Some(number), label), wrong.join(" "), "not an address", remedy);
+        }
+        if ranges.is_empty() {
+            // No client has this address.
+            ranges.push("0.0.0.0/32");
+        }
+        entry.insert("allow".into(), json!(ranges));
+    }
+    let Some(auth) = labels.take(number, "AUTH") else { return };
+    let (field, remedy) = (field(Some(number), "AUTH"), "set auth under expose");
+    match auth.split_once(':').filter(|(_, user)| PasswordFile::parse(user.as_bytes()).is_ok()) {
+        None => {
+            notes.essential(&field, "", "not REALM:USER:HASH with a hash that proxies know", remedy)
+        }
+        Some(_) if !entry.contains_key("host") => {
+            notes.lost(&field, "", "marathon-lb asked for no password without a VHOST", remedy)
+        }
+        Some((realm, user)) => {
+            entry.insert("auth".into(), json!({ "basic": { "users": [user], "realm": realm } }));
+            let why = "proxies ask for the password on the service port too";
+            notes.adapted(&field, "", why, "callers without it use the job's DNS name");
+        }
+    }
+}
+
+fn add_rewrite_rules(
+    labels: &mut LbLabels<'_>,
+    number: usize,
+    entry: &mut Map<String, Value>,
+    notes: &mut FindingCollector,
+) {
+    if labels.take_bool(number, "USE_HSTS") {
+        let hsts = json!({ "Strict-Transport-Security": "max-age=15768000" });
+        entry.insert("headers".into(), json!({ "response": hsts }));
+    }
+    let label = "HTTP_BACKEND_PROXYPASS_PATH";
+    let Some(prefix) = labels.take(number, label).filter(|prefix| *prefix != "/") else { return };
+    let is_prefix = |path: &Value| {
+        path.as_str().map(|path| path.trim_end_matches(['*', '/']))
+            == Some(prefix.trim_end_matches('/'))
+    };
+    if entry.get("path").and_then(Value::as_array).is_some_and(|paths| paths.iter().all(is_prefix))
+    {
+        entry.insert("strip_prefix".into(), json!(true));
+    } else {
+        let why = "proxies remove only the path by which they route";
+        notes.lost(
+            &field(Some(number), label),
+            prefix,
+            why,
+            "set path and strip_prefix under expose",
+        );
+    }
 }
 
 /// The proxy groups, converted to names that orch accepts.
@@ -267,6 +338,28 @@ mod tests {
             })
         );
         assert!(findings.is_empty(), "{findings:?}");
+    }
+
+    #[test]
+    fn access_and_rewriting_become_rules() {
+        let user = format!("ann:$6$salt${}", "a".repeat(86));
+        let labels = json!({
+            "HAPROXY_GROUP": "*", "HAPROXY_0_VHOST": "a", "HAPROXY_0_PATH": "/app",
+            "HAPROXY_0_AUTH": format!("Shop:{user}"), "HAPROXY_0_USE_HSTS": "true",
+            "HAPROXY_0_HTTP_BACKEND_PROXYPASS_PATH": "/app/",
+            "HAPROXY_0_BACKEND_NETWORK_ALLOWED_ACL": "10.1.0.0/16 10.2.0.7",
+            "HAPROXY_1_BACKEND_NETWORK_ALLOWED_ACL": "office"
+        });
+        let (exposed, findings) = exposed(labels, &[1, 2]);
+        let expected = json!({
+            "http": { "host": ["a"], "path": ["/app*"], "port": 1, "strip_prefix": true,
+                      "allow": ["10.1.0.0/16", "10.2.0.7"],
+                      "auth": { "basic": { "users": [user], "realm": "Shop" } },
+                      "headers": { "response": { "Strict-Transport-Security": "max-age=15768000" } } },
+            "admin": { "port": 2, "allow": ["0.0.0.0/32"] }
+        });
+        assert_eq!(exposed, expected);
+        assert!(matches!(findings[..], [(_, Weight::Adapted), (_, Weight::Essential)]));
     }
 
     #[test]

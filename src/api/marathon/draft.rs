@@ -463,6 +463,12 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let translated = if check { form.accept(around) } else { form.translate(around) };
         let mut translated = translated.map_err(|invalid| self.invalid(form.id(), invalid))?;
         if self.draft.catalog.state.format() < THIRD {
+            for (port, exposed) in
+                translated.spec.expose.iter().filter(|(_, exposed)| !exposed.rules.is_empty())
+            {
+                translated.unmet.push(format!("labels (essential): port {port} is served without {}; upgrade all servers, then \
+                     change this app again", exposed.rules.keys().join(", ")));
+            }
             translated.spec.translate_for_format_2();
         }
         Ok(translated)

@@ -90,6 +90,9 @@ pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobS
     before.translate_for_format_2();
     for (port, exposed) in &mut job.expose {
         exposed.share = exposed.share.take().or_else(|| translated.expose.get(port)?.share.clone());
+        if let Some(now) = translated.expose.get(port).filter(|_| exposed.rules.is_empty()) {
+            exposed.rules.clone_from(&now.rules);
+        }
     }
     for (now, before) in translated.tasks.iter().zip(&before.tasks) {
         let Some(task) = job.tasks.iter_mut().find(|task| task.name == now.name) else { continue };
@@ -220,7 +223,9 @@ fn merge_value(
         return Some(kept.chain(added).cloned().collect());
     }
     let is_record = RECORDS.contains(&key) || matches!(parent, "expose" | "ulimits");
-    let is_whole = key == "probe" || (parent, key) == ("", "") && base == old;
+    let is_whole = key == "probe"
+        || (parent, key) == ("rules", "auth")
+        || (parent, key) == ("", "") && base == old;
     if is_whole || !are(Value::is_object) || (is_record && all.contains(&None)) || key == "port" {
         return new.cloned();
     }
