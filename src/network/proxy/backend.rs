@@ -2,13 +2,15 @@
 //! limit and the retry budget.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 
+use super::connector::UpstreamTls;
 use super::counters::BackendCounters;
 use super::replica::Replica;
+use super::rules::HttpRules;
 use crate::model::expose::{Balance, ExposeSpec};
 
 /// What a request adds to the retry budget, and what a retry takes from it.
@@ -36,10 +38,16 @@ impl ReplicaPool {
 /// A port of a service.
 #[derive(Debug)]
 pub(super) struct Backend {
+    /// Unique in the process.
+    pub(super) id: usize,
     pub(super) project: String,
     pub(super) job: String,
     pub(super) port: String,
     pub(super) exposed: ExposeSpec,
+    /// None if it has no rules.
+    pub(super) rules: Option<Box<HttpRules>>,
+    /// Prepared for the first connection.
+    pub(super) tls: OnceLock<Result<UpstreamTls, String>>,
     pub(super) replicas: ArcSwap<ReplicaPool>,
     pub(super) counts: Arc<BackendCounters>,
     /// Requests and connections in flight.
@@ -67,11 +75,15 @@ impl Backend {
         exposed: ExposeSpec,
         counts: Arc<BackendCounters>,
     ) -> Self {
+        static NEXT_ID: AtomicUsize = AtomicUsize::new(0);
         let (project, job, port) = id;
         Self {
+            id: NEXT_ID.fetch_add(1, Relaxed),
             project: project.to_owned(),
             job: job.to_owned(),
             port: port.to_owned(),
+            rules: (!exposed.rules.is_empty()).then(|| HttpRules::new(&exposed.rules, job).into()),
+            tls: OnceLock::new(),
             exposed,
             replicas: ArcSwap::default(),
             counts,

@@ -3,7 +3,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,43 +15,60 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::Sleep;
 
 use super::backend::ReplicaGuard;
+use super::forward::Forwarding;
 use super::replica::Http1Conn;
+use super::timeout_stream::LastRequest;
+use crate::env::root_source;
 
-/// How long a client may send nothing in the middle of a request.
-const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a body waits for `100 Continue`, which not every replica sends.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The body of a request.
+/// The body of a request; none if it is empty.
 #[derive(Debug, Default)]
-pub(super) struct RequestBody {
-    body: Option<Incoming>,
-    /// Incremented for each frame, to detect progress.
-    progress: Arc<AtomicUsize>,
-    /// Whether the idle timeout is disabled.
-    may_idle: bool,
+pub(super) struct RequestBody(Option<Box<Upload>>);
+
+#[derive(Debug)]
+struct Upload {
+    body: Incoming,
+    /// Bytes so far.
+    received: Arc<AtomicU64>,
+    max_bytes: u64,
+    /// The connection's requests, and the number of this one.
+    request: (Arc<LastRequest>, u64),
+    idle_timeout: Option<Duration>,
     idle_timer: Option<Pin<Box<Sleep>>>,
     /// Until the replica has sent `100 Continue`.
     continued: Option<Pin<Box<OwnedNotified>>>,
 }
 
 impl RequestBody {
-    pub(super) fn new(body: Incoming, progress: Arc<AtomicUsize>, may_idle: bool) -> Self {
-        Self { body: Some(body), progress, may_idle, idle_timer: None, continued: None }
+    pub(super) fn new(body: Incoming, received: Arc<AtomicU64>, of: &Forwarding<'_>) -> Self {
+        Self(Some(Box::new(Upload {
+            body,
+            received,
+            max_bytes: of.backend.exposed.rules.max_body.unwrap_or(u64::MAX),
+            request: (of.client.last_request.clone(), of.client.last_request.number()),
+            idle_timeout: Some(of.client.shared.config.timeouts.client).filter(|_| !of.is_grpc),
+            idle_timer: None,
+            continued: None,
+        })))
     }
 
     /// Delays a request's body until the replica asks for it. The client gets its `100 Continue`
     /// when the body is first read.
     pub(super) fn wait_for_continue(request: &mut Request<Self>) {
         let notify = Arc::new(Notify::new());
-        request.body_mut().continued = Some(Box::pin(notify.clone().notified_owned()));
+        let Some(upload) = &mut request.body_mut().0 else { return };
+        upload.continued = Some(Box::pin(notify.clone().notified_owned()));
         hyper::ext::on_informational(request, move |response| {
             if response.status() == StatusCode::CONTINUE {
                 notify.notify_one();
             }
         });
     }
+}
 
+impl Upload {
     fn poll_continue(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(continued) = &mut self.continued {
             if continued.as_mut().poll(cx).is_pending() {
@@ -71,8 +88,10 @@ impl RequestBody {
 pub(super) enum RequestBodyError {
     #[error(transparent)]
     Broken(#[from] hyper::Error),
-    #[error("the client has sent nothing for {} s", BODY_IDLE_TIMEOUT.as_secs())]
-    IdleTimeout,
+    #[error("the client has sent nothing for {0:?}")]
+    IdleTimeout(Duration),
+    #[error("the body exceeds max_body")]
+    TooLarge,
 }
 
 impl Body for RequestBody {
@@ -83,31 +102,34 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
-        ready!(self.poll_continue(cx));
-        let Some(body) = &mut self.body else { return Poll::Ready(None) };
-        match Pin::new(body).poll_frame(cx) {
-            Poll::Ready(frame) => {
-                self.idle_timer = None;
-                self.progress.fetch_add(1, Relaxed);
-                Poll::Ready(frame.map(|frame| frame.map_err(RequestBodyError::from)))
-            }
-            Poll::Pending if self.may_idle => Poll::Pending,
-            Poll::Pending => {
-                let silent = self
-                    .idle_timer
-                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(BODY_IDLE_TIMEOUT)));
-                ready!(silent.as_mut().poll(cx));
-                Poll::Ready(Some(Err(RequestBodyError::IdleTimeout)))
-            }
+        let Some(upload) = &mut self.0 else { return Poll::Ready(None) };
+        ready!(upload.poll_continue(cx));
+        let Poll::Ready(frame) = Pin::new(&mut upload.body).poll_frame(cx)? else {
+            let Some(limit) = upload.idle_timeout else { return Poll::Pending };
+            let timer =
+                upload.idle_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
+            return timer
+                .as_mut()
+                .poll(cx)
+                .map(|()| Some(Err(RequestBodyError::IdleTimeout(limit))));
+        };
+        upload.idle_timer = None;
+        if frame.is_none() || upload.body.is_end_stream() {
+            upload.request.0.record_body_end(upload.request.1);
         }
+        let bytes = frame.as_ref().and_then(Frame::data_ref).map_or(0, |data| data.len() as u64);
+        if upload.received.fetch_add(bytes, Relaxed) + bytes > upload.max_bytes {
+            return Poll::Ready(Some(Err(RequestBodyError::TooLarge)));
+        }
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.as_ref().is_none_or(Body::is_end_stream)
+        self.0.as_ref().is_none_or(|upload| upload.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        self.0.as_ref().map_or_else(|| SizeHint::with_exact(0), |upload| upload.body.size_hint())
     }
 }
 
@@ -116,6 +138,8 @@ impl Body for RequestBody {
 pub(super) enum UpstreamConn {
     /// HTTP/1.1, with the thread that may reuse it.
     Http1(Http1Conn, Option<usize>),
+    /// HTTP/1.1, and the response ends with the connection.
+    UntilClose { _conn: Http1Conn },
     /// HTTP/2, shared with other requests.
     Http2 { _count: StreamGuard },
 }
@@ -145,6 +169,13 @@ pub(super) struct ResponseGuard {
 }
 
 impl ResponseGuard {
+    /// Whether an error is the regular end: many servers close TLS without `close_notify`.
+    fn is_ended_by(&self, error: &hyper::Error) -> bool {
+        let kind = root_source(error).downcast_ref().map(std::io::Error::kind);
+        matches!(self.source, UpstreamConn::UntilClose { .. })
+            && kind == Some(std::io::ErrorKind::UnexpectedEof)
+    }
+
     /// The response is complete: its connection can be reused.
     fn end(self) {
         if let UpstreamConn::Http1(line, Some(thread)) = self.source {
@@ -154,12 +185,13 @@ impl ResponseGuard {
 }
 
 /// The body of a response.
-#[derive(Debug)]
 pub(super) enum ResponseBody {
     /// Generated by the proxy.
     Text(Option<Bytes>),
     /// Streamed from a replica.
     Proxied(Incoming, Option<Box<ResponseGuard>>),
+    /// Passed through a rule.
+    Filtered(Pin<Box<dyn Body<Data = Bytes, Error = hyper::Error> + Send>>),
 }
 
 impl ResponseBody {
@@ -191,12 +223,15 @@ impl Body for ResponseBody {
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         match &mut *self {
             Self::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
+            Self::Filtered(body) => body.as_mut().poll_frame(cx),
             Self::Proxied(body, held) => {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
                 let is_over = frame.is_none() || body.is_end_stream();
-                if matches!(frame, Some(Err(_))) {
+                if let Some(Err(error)) = &frame {
                     // The connection is of no use any more.
-                    *held = None;
+                    if held.take().is_some_and(|held| held.is_ended_by(error)) {
+                        return Poll::Ready(None);
+                    }
                 } else if is_over && let Some(held) = held.take() {
                     held.end();
                 }
@@ -208,6 +243,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Text(text) => text.is_none(),
+            Self::Filtered(body) => body.is_end_stream(),
             Self::Proxied(body, _) => body.is_end_stream(),
         }
     }
@@ -217,6 +253,7 @@ impl Body for ResponseBody {
             Self::Text(text) => {
                 SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64))
             }
+            Self::Filtered(body) => body.size_hint(),
             Self::Proxied(body, _) => body.size_hint(),
         }
     }

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use crate::disk::replace;
 use crate::limits::{CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX};
-use crate::rpc::v1::{CertificateList, HostCertificate};
+use crate::rpc::v1::CertificateList;
 
 /// A file with certificates and their keys. Without a path it stores nothing.
 #[derive(Debug, Clone, Default)]
@@ -19,18 +19,17 @@ impl CertCache {
     }
 
     /// The certificates that an earlier process cached; none if there is nothing to read.
-    pub(super) fn read(&self) -> Option<Vec<HostCertificate>> {
+    pub(super) fn read(&self) -> Option<CertificateList> {
         let path = self.0.as_ref()?;
         let max_bytes = (CERTIFICATES_MAX * CERTIFICATE_BYTES_MAX) as u64;
         let size = path.metadata().ok()?.len();
         let bytes = (size <= max_bytes).then(|| std::fs::read(path).ok())??;
-        Some(CertificateList::decode(&*bytes).ok()?.certificates)
+        CertificateList::decode(&*bytes).ok()
     }
 
     /// Replaces the file, which only its owner may read.
-    pub(super) async fn write(&self, certificates: Vec<HostCertificate>) {
+    pub(super) async fn write(&self, list: CertificateList) {
         let Some(path) = self.0.clone() else { return };
-        let list = CertificateList { certificates, ..CertificateList::default() };
         let written = tokio::task::spawn_blocking(move || {
             let done = replace(&path, &list.encode_to_vec());
             done.map_err(|error| format!("{}: {error}", path.display()))
@@ -46,6 +45,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+    use crate::rpc::v1::HostCertificate;
 
     #[tokio::test]
     async fn certificates_are_read_again_by_their_owner_alone() {
@@ -53,8 +53,9 @@ mod tests {
         let cache = CertCache::new(Some(directory.path()), "certificates");
         assert_eq!(cache.read(), None);
         let one = HostCertificate { names: vec!["shop.example".to_owned()], ..Default::default() };
-        cache.write(vec![one.clone()]).await;
-        assert_eq!(cache.read(), Some(vec![one]));
+        let list = CertificateList { certificates: vec![one], ..Default::default() };
+        cache.write(list.clone()).await;
+        assert_eq!(cache.read(), Some(list));
         let path = directory.path().join("certificates");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         std::fs::write(&path, [1, 2, 3]).unwrap();

@@ -1,11 +1,11 @@
 //! The certificates presented to clients: the cluster's, by host name, or issued on demand for the
-//! first client.
+//! first client. The password files of routes come with them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,7 +15,6 @@ use rustls::crypto::ring;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use tokio::net::TcpStream;
 use tokio::sync::{Mutex, SetOnce};
 use tokio::time::Instant;
 use tokio_rustls::LazyConfigAcceptor;
@@ -24,7 +23,10 @@ use tokio_rustls::server::TlsStream;
 use super::Shared;
 use super::cert_cache::CertCache;
 use super::table::{RoutingTable, normalize_host};
-use crate::rpc::v1::HostCertificate;
+use crate::model::expose::HostPattern;
+use crate::model::htpasswd::PasswordFile;
+use crate::net::Connection;
+use crate::rpc::v1::{CertificateList, HostCertificate};
 
 /// The name in the certificate for clients that send no server name, or for a service without a
 /// host name.
@@ -66,9 +68,15 @@ struct CertResolver {
     cluster: ArcSwap<BTreeMap<String, LoadedCert>>,
     /// Those issued on demand for this proxy.
     own: RwLock<BTreeMap<String, IssuedCert>>,
+    /// The name whose certificate is used where no other fits.
+    default_name: OnceLock<String>,
 }
 
 impl CertResolver {
+    fn default_cert(&self) -> Option<LoadedCert> {
+        self.cluster_cert(self.default_name.get().map_or(DEFAULT_NAME, String::as_str))
+    }
+
     fn cluster_cert(&self, host: &str) -> Option<LoadedCert> {
         let cluster = self.cluster.load();
         let below = || Some(format!("*.{}", host.split_once('.')?.1));
@@ -107,10 +115,13 @@ impl CertResolver {
 
 impl ResolvesServerCert for CertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<LoadedCert> {
-        let host = normalize_host(hello.server_name().unwrap_or(DEFAULT_NAME));
+        let host = normalize_host(hello.server_name().unwrap_or_default());
         let named = self.cluster_cert(&host).or_else(|| self.own_cert(&host));
         let wildcard = || self.own_cert(&format!("*.{}", host.split_once('.')?.1));
-        named.or_else(wildcard).or_else(|| self.own_cert(DEFAULT_NAME))
+        named
+            .or_else(wildcard)
+            .or_else(|| self.default_cert())
+            .or_else(|| self.own_cert(DEFAULT_NAME))
     }
 }
 
@@ -127,6 +138,8 @@ struct CertStore {
     issuing: Mutex<()>,
     /// Responses to ACME HTTP-01 challenges, by token.
     challenges: ArcSwap<BTreeMap<String, String>>,
+    /// By `PROJECT/SECRET`.
+    password_files: ArcSwap<BTreeMap<String, Arc<PasswordFile>>>,
     /// Set once the cluster's certificates are loaded.
     loaded: SetOnce<()>,
     /// The cluster's certificates and those issued on demand, cached for the next process.
@@ -155,6 +168,7 @@ impl Certificates {
             issuer,
             issuing: Mutex::default(),
             challenges: ArcSwap::default(),
+            password_files: ArcSwap::default(),
             loaded: SetOnce::new(),
             cluster_cache: CertCache::new(directory, "certificates"),
             own_cache: CertCache::new(directory, "own-certificates"),
@@ -164,15 +178,19 @@ impl Certificates {
         if directory.is_none() || kept.is_some() {
             this.install(&kept.unwrap_or_default());
         }
-        for one in this.0.own_cache.read().unwrap_or_default() {
+        for one in this.0.own_cache.read().unwrap_or_default().certificates {
             this.0.put_own(one, Instant::now());
         }
         Ok(this)
     }
 
-    fn install(&self, certificates: &[HostCertificate]) {
+    fn install(&self, list: &CertificateList) {
+        let files = list.password_files.iter().filter_map(|(name, text)| {
+            Some((name.clone(), PasswordFile::parse(text.as_bytes()).ok()?.into()))
+        });
+        self.0.password_files.store(Arc::new(files.collect()));
         let mut by_host: BTreeMap<String, LoadedCert> = BTreeMap::new();
-        for one in certificates {
+        for one in &list.certificates {
             match load_cert(one) {
                 Ok(made) => {
                     by_host.extend(one.names.iter().map(|name| (name.clone(), made.clone())));
@@ -183,13 +201,31 @@ impl Certificates {
             }
         }
         self.0.known.cluster.store(by_host.into());
+        if let Some(host) =
+            self.0.known.default_name.get().filter(|_| self.0.known.default_cert().is_none())
+        {
+            tracing::warn!(
+                host,
+                "--proxy-default-certificate has no certificate; see orch certificate ls"
+            );
+        }
         let _ = self.0.loaded.set(());
     }
 
     /// Replaces the cluster's certificates. New connections use them; open ones are unaffected.
-    pub(super) async fn set(&self, certificates: Vec<HostCertificate>) {
-        self.install(&certificates);
-        self.0.cluster_cache.write(certificates).await;
+    pub(super) async fn set(&self, list: CertificateList) {
+        self.install(&list);
+        self.0.cluster_cache.write(list).await;
+    }
+
+    pub(super) fn set_default(&self, host: Option<&HostPattern>) {
+        if let Some(host) = host {
+            let _ = self.0.known.default_name.set(host.to_string());
+        }
+    }
+
+    pub(super) fn password_file(&self, project: &str, secret: &str) -> Option<Arc<PasswordFile>> {
+        self.0.password_files.load().get(&format!("{project}/{secret}")).cloned()
     }
 
     /// Replaces the responses to ACME challenges.
@@ -211,8 +247,8 @@ impl Certificates {
     pub(super) async fn accept(
         &self,
         shared: &Shared,
-        stream: TcpStream,
-    ) -> io::Result<TlsStream<TcpStream>> {
+        stream: Connection,
+    ) -> io::Result<TlsStream<Connection>> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let host = start.client_hello().server_name().map(|name| normalize_host(name).into_owned());
         self.prepare_for_client(&shared.table.load_full(), host.as_deref().unwrap_or(DEFAULT_NAME))
@@ -224,7 +260,9 @@ impl Certificates {
     /// certificates grow without bound.
     async fn prepare_for_client(&self, table: &RoutingTable, host: &str) {
         let known = &self.0.known;
-        if known.cluster_cert(host).is_some() {
+        if known.cluster_cert(host).is_some()
+            || (!table.has_host(host) && known.default_cert().is_some())
+        {
             return;
         }
         let Some(wildcard) = table.wildcard_of(host) else {
@@ -272,7 +310,9 @@ impl CertStore {
                     let own = self.known.own.read().unwrap_or_else(PoisonError::into_inner);
                     own.values().filter_map(|own| Some(own.cert.as_ref()?.0.clone())).collect()
                 };
-                self.own_cache.write(all).await;
+                self.own_cache
+                    .write(CertificateList { certificates: all, ..Default::default() })
+                    .await;
             }
             Err(why) => {
                 tracing::warn!(host, "can't get a certificate of the cluster's authority: {why}");

@@ -1,228 +1,32 @@
-//! Routes a request to its service, forwards it to a replica, and returns the response.
+//! Forwards a request to a replica of its service, with retries, and returns the response.
 
 use std::error::Error as _;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use http::header::{
-    CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION, RETRY_AFTER, TRANSFER_ENCODING, UPGRADE,
-};
-use http::{HeaderValue, Method, Request, Response, StatusCode, request};
+use http::header::{CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING, UPGRADE};
+use http::{HeaderValue, Request, Response, StatusCode, Version, request};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::TrySendError;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
 
-use super::Shared;
-use super::backend::{Backend, BackendPermit, PickContext, ReplicaGuard};
+use super::backend::{Backend, PickContext, ReplicaGuard};
 use super::bodies::{RequestBody, RequestBodyError, ResponseBody, StreamGuard, UpstreamConn};
-use super::headers::{self, ClientOrigin};
+use super::connector::Connector;
+use super::error::ForwardError;
 use super::replica::ConnReuse;
-use super::tcp;
-use super::timeout_stream::LastRequest;
+use super::request::ClientConn;
+use super::{headers, tcp};
 use crate::env::root_source;
-use crate::model::time::Millis;
 
 /// Replicas that a request is tried on, at most.
 const ATTEMPTS: usize = 4;
 /// Size of a body that a host accepts even while the replica reads slowly.
 const SMALL_BODY_BYTES: u64 = 32 << 10;
-/// The path prefix of ACME HTTP-01 challenges.
-const ACME_CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
-/// The proxy's health endpoint.
-const HEALTH_PATH: &str = "/.well-known/orch-proxy";
-const UNKNOWN_CODING: &str = "Transfer-Encoding must be chunked; use Content-Encoding to compress";
-
-/// A client's connection.
-#[derive(Debug)]
-pub(super) struct ClientConn {
-    pub(super) shared: Arc<Shared>,
-    pub(super) thread: usize,
-    pub(super) address: IpAddr,
-    /// The proxy's end of it.
-    pub(super) local: SocketAddr,
-    pub(super) last_request: Arc<LastRequest>,
-    pub(super) origin: ClientOrigin,
-    /// The service port that it connected to; none: requests are routed by name.
-    pub(super) port: Option<u16>,
-}
-
-/// Why a request gets no response from a replica.
-#[derive(Debug)]
-enum ForwardError {
-    Connect,
-    NoHost,
-    UnknownCoding,
-    Unknown(String),
-    Busy(Arc<Backend>),
-    NoReplica(Arc<Backend>),
-    Broken(Arc<Backend>, String),
-    Timeout(Arc<Backend>, Millis),
-    /// The client's own fault.
-    ClientAborted(Arc<Backend>, String),
-}
-
-impl ForwardError {
-    fn response(self, client: &ClientConn) -> Response<ResponseBody> {
-        let (status, text) = match &self {
-            Self::Connect => {
-                (StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported here".to_owned())
-            }
-            Self::NoHost => {
-                (StatusCode::BAD_REQUEST, "the request needs one header Host".to_owned())
-            }
-            Self::UnknownCoding => (StatusCode::NOT_IMPLEMENTED, UNKNOWN_CODING.to_owned()),
-            Self::Unknown(what) => {
-                (StatusCode::NOT_FOUND, format!("no service is exposed as {what}"))
-            }
-            Self::Busy(backend) => {
-                let (name, max) = (backend.name(), backend.exposed.max_requests);
-                let text = format!("{name} has {max} requests at the moment, the limit");
-                (StatusCode::SERVICE_UNAVAILABLE, text)
-            }
-            Self::NoReplica(backend) => {
-                let text = format!("{} has no replica that is ready", backend.name());
-                (StatusCode::SERVICE_UNAVAILABLE, text)
-            }
-            Self::Broken(backend, why) => {
-                (StatusCode::BAD_GATEWAY, format!("{} did not answer: {why}", backend.name()))
-            }
-            Self::Timeout(backend, limit) => {
-                let text = format!("{} did not answer within {limit}", backend.name());
-                (StatusCode::GATEWAY_TIMEOUT, text)
-            }
-            Self::ClientAborted(_, why) => {
-                (StatusCode::REQUEST_TIMEOUT, format!("the request did not come whole: {why}"))
-            }
-        };
-        if let Self::Busy(of)
-        | Self::NoReplica(of)
-        | Self::Broken(of, _)
-        | Self::Timeout(of, _)
-        | Self::ClientAborted(of, _) = &self
-        {
-            of.counts.refused.add(status.as_u16());
-        }
-        client.shared.errors.record(client.shared.now(), client.address, status.as_u16(), &text);
-        let mut response = text_response(status, format!("orch proxy: {text}\n"));
-        if status == StatusCode::SERVICE_UNAVAILABLE {
-            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        response
-    }
-}
-
-fn text_response(status: StatusCode, text: impl Into<bytes::Bytes>) -> Response<ResponseBody> {
-    let mut response = Response::new(ResponseBody::text(text));
-    *response.status_mut() = status;
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, plain);
-    response
-}
-
-pub(super) async fn handle_request(
-    client: Arc<ClientConn>,
-    request: Request<Incoming>,
-) -> Response<ResponseBody> {
-    if request.version() < http::Version::HTTP_2 {
-        client.last_request.record(!request.body().is_end_stream());
-    }
-    let response =
-        route_request(&client, request).await.unwrap_or_else(|refused| refused.response(&client));
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        client.last_request.clear();
-    }
-    response
-}
-
-/// The host that a request is for, as it was sent. HTTP/1.0 need not name one: then it is the
-/// proxy's address.
-fn host(request: &request::Parts, local: SocketAddr) -> Option<HeaderValue> {
-    if let Some(authority) = request.uri.authority() {
-        // As in the header, without a user.
-        let host = authority.as_str().rsplit('@').next()?;
-        return HeaderValue::from_str(host).ok();
-    }
-    if request.version < http::Version::HTTP_11 && !request.headers.contains_key(HOST) {
-        return SocketAddr::new(local.ip().to_canonical(), local.port()).to_string().parse().ok();
-    }
-    let mut hosts = request.headers.get_all(HOST).iter();
-    hosts.next().filter(|_| hosts.next().is_none()).cloned()
-}
-
-async fn route_request(
-    client: &Arc<ClientConn>,
-    request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, ForwardError> {
-    let (mut request, body) = request.into_parts();
-    if request.method == Method::CONNECT {
-        return Err(ForwardError::Connect);
-    }
-    if client.port.is_none() && request.uri.path() == HEALTH_PATH {
-        return Ok(text_response(StatusCode::OK, "ready\n"));
-    }
-    if headers::has_unknown_coding(&request.headers) {
-        return Err(ForwardError::UnknownCoding);
-    }
-    let host = host(&request, client.local).ok_or(ForwardError::NoHost)?;
-    let name = host.to_str().map_err(|_| ForwardError::NoHost)?;
-    let backend = {
-        let path = request.uri.path();
-        if client.port.is_none()
-            && let Some(token) = path.strip_prefix(ACME_CHALLENGE_PATH)
-            && let Some(answer) = client.shared.certificates.challenge_response(token)
-        {
-            return Ok(text_response(StatusCode::OK, answer));
-        }
-        let table = client.shared.table.load();
-        let found = match client.port {
-            Some(port) => table.ports.get(&port),
-            None => table.find(name, path),
-        };
-        found.cloned().ok_or_else(|| ForwardError::Unknown(format!("{name}{path}")))?
-    };
-    let secure = headers::is_secure(&request.headers, &client.origin);
-    if backend.exposed.redirect_to_https && !secure && client.port.is_none() {
-        return Ok(redirect(client, &request, name));
-    }
-    let permit = backend.try_acquire().ok_or_else(|| ForwardError::Busy(backend.clone()))?;
-    let before = backend.exposed.sticky.then(|| headers::sticky_alloc(&request.headers, &backend));
-    let trusted = &client.shared.config.trusted;
-    let forwarded = client
-        .origin
-        .trusted
-        .then(|| headers::forwarded_client(&request.headers, trusted))
-        .flatten();
-    headers::rewrite_request(&mut request, &host, &client.origin, forwarded);
-    let from = forwarded.unwrap_or(client.address);
-    let began = Instant::now();
-    let (permit, before) = (permit.into(), before.flatten());
-    let sent = Forwarding { client, from, backend: &backend, permit, sticky_alloc: before, secure };
-    let response = sent.send(request, body).await?;
-    backend.counts.record_latency(began.elapsed());
-    Ok(response)
-}
-
-/// Redirects to the same URL with HTTPS.
-fn redirect(client: &ClientConn, request: &request::Parts, host: &str) -> Response<ResponseBody> {
-    let name = super::table::normalize_host(host);
-    let port = match client.shared.config.https_port {
-        // Without a port of its own, TLS ends in front of this proxy.
-        0 | 443 => String::new(),
-        port => format!(":{port}"),
-    };
-    let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
-    let safe = matches!(request.method, Method::GET | Method::HEAD);
-    let status = if safe { StatusCode::MOVED_PERMANENTLY } else { StatusCode::PERMANENT_REDIRECT };
-    let mut response = text_response(status, "");
-    if let Ok(to) = HeaderValue::try_from(format!("https://{name}{port}{path}")) {
-        response.headers_mut().insert(LOCATION, to);
-    }
-    response
-}
 
 /// The cause of a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -243,12 +47,8 @@ struct AttemptError {
 }
 
 impl AttemptError {
-    fn connect(error: &std::io::Error, request: Request<RequestBody>) -> Self {
-        Self {
-            why: error.to_string(),
-            fault: FailureCause::Unreachable,
-            unsent: Some(Box::new(request)),
-        }
+    fn connect(error: &std::io::Error, request: Box<Request<RequestBody>>) -> Self {
+        Self { why: error.to_string(), fault: FailureCause::Unreachable, unsent: Some(request) }
     }
 
     fn sent(mut error: TrySendError<Request<RequestBody>>) -> Self {
@@ -269,160 +69,173 @@ impl AttemptError {
 }
 
 /// A request that is being forwarded.
-struct Forwarding<'a> {
-    client: &'a Arc<ClientConn>,
+pub(super) struct Forwarding<'a> {
+    pub(super) client: &'a ClientConn,
+    pub(super) backend: &'a Arc<Backend>,
+    /// The host that it is for, as it was sent.
+    pub(super) host: &'a str,
     /// The original client's address.
-    from: IpAddr,
-    backend: &'a Arc<Backend>,
-    permit: Arc<BackendPermit>,
-    /// The allocation that served the client before.
-    sticky_alloc: Option<u64>,
+    pub(super) from: IpAddr,
     /// Whether the client speaks TLS.
-    secure: bool,
+    pub(super) secure: bool,
+    pub(super) is_grpc: bool,
+    /// The number of the replica that was tried last.
+    pub(super) replica: Option<u32>,
 }
 
 impl Forwarding<'_> {
-    async fn send(
-        self,
+    pub(super) async fn send(
+        &mut self,
         mut request: request::Parts,
         body: Incoming,
     ) -> Result<Response<ResponseBody>, ForwardError> {
-        let Self { client, backend, .. } = &self;
+        let (client, backend, started) = (self.client, self.backend, Instant::now());
+        let exposed = &backend.exposed;
+        let permit =
+            Arc::new(backend.try_acquire().ok_or(ForwardError::Busy(exposed.max_requests))?);
+        let sticky_alloc =
+            exposed.sticky.then(|| headers::sticky_alloc(&request.headers, backend)).flatten();
+        let (has_body, length) = (!body.is_end_stream(), body.size_hint().exact());
         // What changes nothing, and has nothing to send again, may be sent twice.
-        let repeatable = request.method.is_idempotent() && body.is_end_stream();
-        let progress = Arc::new(AtomicUsize::new(0));
+        let repeatable = request.method.is_idempotent() && !has_body;
         // Calls of gRPC may wait for minutes on both sides, and bring time limits of their own.
-        let call = request.version == http::Version::HTTP_2;
-        let limit =
-            if call { Duration::MAX } else { Duration::from_millis(backend.exposed.timeout.0) };
-        let length = request.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
-        let length = length.and_then(|length| length.parse::<u64>().ok());
-        if !call && !body.is_end_stream() && length.is_none() {
+        let limit = if self.is_grpc { Duration::MAX } else { exposed.timeout.as_duration() };
+        if request.version != Version::HTTP_2 && has_body && length.is_none() {
             // Else the body of a GET would be lost.
             request.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
-        let is_short =
-            body.is_end_stream() || length.is_some_and(|length| length <= SMALL_BODY_BYTES);
-        let upload = RequestBody::new(body, progress.clone(), call);
-        let mut request = Request::from_parts(request, upload);
-        let upgrade = request.headers().contains_key(UPGRADE);
-        let upgrade = upgrade.then(|| hyper::upgrade::on(&mut request));
-        let expects = !request.body().is_end_stream() && request.headers().contains_key(EXPECT);
+        let received = has_body.then(Arc::<AtomicU64>::default);
+        let upload = received.clone().map(|received| RequestBody::new(body, received, self));
+        let received = || received.as_ref().map_or(0, |bytes| bytes.load(Relaxed));
+        let mut request = Box::new(Request::from_parts(request, upload.unwrap_or_default()));
+        let upgrade =
+            request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut *request));
+        let expects = has_body && request.headers().contains_key(EXPECT);
         if expects {
             RequestBody::wait_for_continue(&mut request);
         }
+        let is_long = has_body && length.is_none_or(|length| length > SMALL_BODY_BYTES);
         let mut reuse = match repeatable {
-            _ if upgrade.is_some() || expects || !is_short => ConnReuse::Dedicated,
+            _ if upgrade.is_some()
+                || expects
+                || is_long
+                || exposed.rules.proxy_protocol.is_some() =>
+            {
+                ConnReuse::Dedicated
+            }
             true => ConnReuse::Any,
             false => ConnReuse::Fresh,
         };
-        let mut next = Some(Box::new(request));
-        let mut failed: Vec<u64> = Vec::new();
-        let mut why = String::new();
-        let mut same_replica = None;
+        let (mut next, mut same_replica) = (Some(request), None);
+        let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
+        let mut was_closed = false;
         while let Some(request) = next.take() {
             let began = client.shared.now();
-            let context = PickContext {
-                from: self.from,
-                sticky_alloc: self.sticky_alloc,
-                failed: &failed,
-                now: began,
-            };
+            let context =
+                PickContext { from: self.from, sticky_alloc, failed: &failed, now: began };
             let Some(replica) = same_replica.take().or_else(|| backend.pick(context)) else {
-                return Err(if failed.is_empty() {
-                    ForwardError::NoReplica((*backend).clone())
-                } else {
-                    ForwardError::Broken((*backend).clone(), why)
-                });
+                break;
             };
+            self.replica = Some(replica.index);
             let again = repeatable.then(|| clone_without_body(&request));
-            let replica_guard = ReplicaGuard::new(self.permit.clone(), replica.clone());
+            let replica_guard = ReplicaGuard::new(permit.clone(), replica.clone());
             let mut answer =
-                std::pin::pin!(self.attempt(*request, replica_guard, reuse, upgrade.clone()));
+                std::pin::pin!(self.attempt(request, replica_guard, reuse, upgrade.clone()));
             let answer = loop {
-                let before = progress.load(Relaxed);
+                let before = received();
                 match timeout(limit, &mut answer).await {
                     Ok(answer) => break answer,
                     // It is still being sent.
-                    Err(_) if progress.load(Relaxed) != before => {}
+                    Err(_) if received() != before => {}
                     Err(_) => {
                         replica.record_failure(began, client.shared.now(), false);
-                        return Err(ForwardError::Timeout(
-                            (*backend).clone(),
-                            backend.exposed.timeout,
-                        ));
+                        return Err(ForwardError::Timeout(exposed.timeout));
                     }
                 }
             };
-            match answer {
+            if let Some(max) = exposed.rules.max_body.filter(|max| received() > *max) {
+                return Err(ForwardError::TooLarge(max));
+            }
+            let AttemptError { why, fault, unsent } = match answer {
                 Ok(mut response) => {
                     replica.record_success();
                     replica.statuses.add(response.status().as_u16());
-                    if backend.exposed.sticky && self.sticky_alloc != Some(replica.alloc) {
-                        let headers = response.headers_mut();
-                        headers::set_sticky_cookie(headers, backend, replica.alloc, self.secure);
+                    backend.counts.record_latency(started.elapsed());
+                    if exposed.sticky && sticky_alloc != Some(replica.alloc) {
+                        headers::set_sticky_cookie(
+                            response.headers_mut(),
+                            backend,
+                            replica.alloc,
+                            self.secure,
+                        );
                     }
                     return Ok(response);
                 }
-                Err(AttemptError { why, fault: FailureCause::Client, .. }) => {
-                    return Err(ForwardError::ClientAborted((*backend).clone(), why));
+                Err(error) => error,
+            };
+            match fault {
+                FailureCause::Client => return Err(ForwardError::ClientAborted(why)),
+                FailureCause::ClosedIdle if !std::mem::replace(&mut was_closed, true) => {
+                    (next, same_replica) = (unsent.or(again), Some(replica));
+                    reuse = reuse.max(ConnReuse::New);
                 }
-                Err(AttemptError { why: new, fault: FailureCause::ClosedIdle, unsent }) => {
-                    (why, next) = (new, unsent.or(again));
-                    (same_replica, reuse) = (Some(replica), ConnReuse::New);
-                }
-                Err(AttemptError { why: new, fault, unsent }) => {
+                _ => {
                     replica.record_failure(
                         began,
                         client.shared.now(),
                         fault == FailureCause::Unreachable,
                     );
                     failed.push(replica.alloc);
-                    why = new;
                     if failed.len() < ATTEMPTS {
                         // What no replica has seen costs nothing.
                         next = unsent.or_else(|| again.filter(|_| backend.may_retry()));
                     }
                 }
             }
+            error = ForwardError::Broken(why);
         }
-        Err(ForwardError::Broken((*backend).clone(), why))
+        Err(error)
     }
 
     /// Sends a request to one replica.
     async fn attempt(
         &self,
-        request: Request<RequestBody>,
+        request: Box<Request<RequestBody>>,
         replica_guard: ReplicaGuard,
         reuse: ConnReuse,
         upgrade: Option<OnUpgrade>,
     ) -> Result<Response<ResponseBody>, AttemptError> {
         let replica = replica_guard.replica.clone();
         let thread = self.client.thread;
-        if request.version() == http::Version::HTTP_2 {
-            let mut bundle = match replica.http2_conn(thread).await {
+        let connector = Connector {
+            backend: self.backend,
+            timeout: self.client.shared.config.timeouts.connect,
+            client: (SocketAddr::new(self.from, self.client.peer.port()), self.client.local),
+        };
+        if request.version() == Version::HTTP_2 {
+            let mut bundle = match Box::pin(replica.http2_conn(thread, &connector)).await {
                 Ok(bundle) => bundle,
                 Err(error) => return Err(AttemptError::connect(&error, request)),
             };
             let source = UpstreamConn::Http2 { _count: StreamGuard::new(&bundle.streams) };
-            return match bundle.sender.try_send_request(request).await {
+            return match bundle.sender.try_send_request(*request).await {
                 Ok(response) => {
                     Ok(response.map(|body| ResponseBody::proxied(body, replica_guard, source)))
                 }
                 Err(error) => {
                     let mut error = AttemptError::sent(error);
-                    if error.unsent.is_some() && reuse != ConnReuse::New {
+                    if error.unsent.is_some() {
                         error.fault = FailureCause::ClosedIdle;
                     }
                     Err(error)
                 }
             };
         }
-        let (mut line, idle_since) = match replica.http1_conn(thread, reuse).await {
+        let (mut line, idle_since) = match replica.http1_conn(thread, reuse, &connector).await {
             Ok(line) => line,
             Err(error) => return Err(AttemptError::connect(&error, request)),
         };
-        let mut response = line.try_send_request(request).await.map_err(|error| {
+        let mut response = line.try_send_request(*request).await.map_err(|error| {
             let is_response = error.error().is_parse();
             let mut error = AttemptError::sent(error);
             if let Some(since) = idle_since
@@ -435,9 +248,12 @@ impl Forwarding<'_> {
             error
         })?;
         if headers::has_unknown_coding(response.headers()) {
-            let why = format!("its {UNKNOWN_CODING}");
+            let why = format!("its {}", ForwardError::UnknownCoding);
             return Err(AttemptError { why, fault: FailureCause::Replica, unsent: None });
         }
+        let is_delimited = [CONTENT_LENGTH, TRANSFER_ENCODING]
+            .iter()
+            .any(|name| response.headers().contains_key(name));
         let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         headers::rewrite_response(response.headers_mut(), switches);
         match upgrade.filter(|_| switches) {
@@ -453,10 +269,14 @@ impl Forwarding<'_> {
                 Ok(Response::from_parts(parts, ResponseBody::text("")))
             }
             None => {
-                let source = UpstreamConn::Http1(
-                    line,
-                    Some(thread).filter(|_| reuse != ConnReuse::Dedicated),
-                );
+                let source = if is_delimited || response.body().is_end_stream() {
+                    UpstreamConn::Http1(
+                        line,
+                        Some(thread).filter(|_| reuse != ConnReuse::Dedicated),
+                    )
+                } else {
+                    UpstreamConn::UntilClose { _conn: line }
+                };
                 Ok(response.map(|body| ResponseBody::proxied(body, replica_guard, source)))
             }
         }

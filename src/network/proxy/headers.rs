@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, FORWARDED, HOST, SET_COOKIE, TE,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, SET_COOKIE, TE,
     TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Version, request, uri};
@@ -38,7 +38,7 @@ pub(super) struct ClientOrigin {
 }
 
 /// Removes the hop-by-hop headers.
-fn remove_hop_by_hop(headers: &mut HeaderMap) {
+pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     if headers.remove(TRANSFER_ENCODING).is_some() {
         // It does not count beside chunks (RFC 9112, 6.3).
         headers.remove(CONTENT_LENGTH);
@@ -83,12 +83,29 @@ pub(super) fn forwarded_client(headers: &HeaderMap, trusted: &[AddressRange]) ->
     client
 }
 
-/// Whether replicas take a header for a proxy's statement about the client. CGI and its
-/// successors don't distinguish `_` from `-`.
-fn describes_client(name: &HeaderName) -> bool {
-    let matches = |name: &str| name.starts_with(FORWARDED_PREFIX) || REAL_IP == name;
-    let name = name.as_str();
-    matches(name) || (name.contains('_') && matches(&name.replace('_', "-")))
+/// Whether replicas may take two header names for the same: CGI and its successors turn all
+/// punctuation into `_`.
+fn is_alias(name: &str, other: &str) -> bool {
+    let plain = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'-' };
+    name.len() == other.len() && name.bytes().map(plain).eq(other.bytes().map(plain))
+}
+
+/// Removes a header, and those that replicas may take for it.
+pub(super) fn remove_with_aliases(headers: &mut HeaderMap, name: &HeaderName) {
+    remove_if(headers, |other| is_alias(other, name.as_str()));
+}
+
+fn remove_if(headers: &mut HeaderMap, matches: impl Fn(&str) -> bool) {
+    while let Some(name) = headers.keys().find(|name| matches(name.as_str())).cloned() {
+        headers.remove(name);
+    }
+}
+
+/// Whether replicas take a header for a proxy's statement about the client.
+fn describes_client(name: &str) -> bool {
+    name == "forwarded"
+        || is_alias(name, "x-real-ip")
+        || name.get(..FORWARDED_PREFIX.len()).is_some_and(|start| is_alias(start, FORWARDED_PREFIX))
 }
 
 /// Whether the client uses TLS; the header counts only from a trusted proxy.
@@ -145,11 +162,7 @@ pub(super) fn rewrite_request(
         let all = forwarded.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b", "[..]);
         address = HeaderValue::from_bytes(&all).unwrap_or(address);
     } else {
-        headers.remove(FORWARDED);
-        let forwarded = headers.keys().filter(|name| describes_client(name));
-        for name in forwarded.cloned().collect::<Vec<_>>() {
-            headers.remove(name);
-        }
+        remove_if(headers, describes_client);
     }
     headers.insert(FORWARDED_FOR, address);
     // A cloud's balancer adds to `X-Forwarded-For`, but passes on a client's own `X-Real-IP`.

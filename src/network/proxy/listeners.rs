@@ -5,11 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::workers::{AcceptedConn, WorkerPool};
-use super::{Shared, lock};
+use super::{Shared, lock, udp};
+use crate::udp::UdpListener;
 
 /// Delay before binding a port again after a failure.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -27,6 +28,8 @@ pub(super) enum ListenerKind {
     Https,
     /// Traffic for the one service that has this port.
     Service(u16),
+    /// The same for datagrams.
+    Udp,
 }
 
 /// A port that should be open. It closes when this is dropped.
@@ -55,15 +58,18 @@ async fn run(
     end: CancellationToken,
 ) {
     loop {
-        match listen(shared.config.address, port) {
+        match listen(shared.config.address, port, kind) {
             Ok(listener) => {
                 *lock(&problem) = None;
                 tracing::info!(port, "the proxy is listening");
-                let workers = shared.workers.get_or_init(|| WorkerPool::start(&shared));
-                tokio::select! {
-                    () = accept(&shared, workers, &listener, kind) => {}
-                    () = end.cancelled() => {}
-                }
+                match listener {
+                    BoundSocket::Tcp(listener) => {
+                        end.run_until_cancelled(accept(&shared, listener, kind)).await
+                    }
+                    BoundSocket::Udp(listener) => {
+                        end.run_until_cancelled(udp::serve(&shared, listener, port)).await
+                    }
+                };
                 return;
             }
             Err(error) => {
@@ -91,13 +97,23 @@ fn describe_error(error: &io::Error) -> String {
     }
 }
 
+enum BoundSocket {
+    Tcp(TcpListener),
+    Udp(UdpListener),
+}
+
 /// Listens on one address, or on all: also those of IPv6, if the host has them.
-fn listen(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
+fn listen(address: Option<IpAddr>, port: u16, kind: ListenerKind) -> io::Result<BoundSocket> {
     let on = |address: IpAddr| {
+        if kind == ListenerKind::Udp {
+            let socket = std::net::UdpSocket::bind((address, port))?;
+            socket.set_nonblocking(true)?;
+            return UdpListener::new(UdpSocket::from_std(socket)?).map(BoundSocket::Udp);
+        }
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(true)?;
         socket.bind(SocketAddr::new(address, port))?;
-        socket.listen(BACKLOG)
+        socket.listen(BACKLOG).map(BoundSocket::Tcp)
     };
     match address {
         Some(address) => on(address),
@@ -108,7 +124,8 @@ fn listen(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
     }
 }
 
-async fn accept(shared: &Shared, workers: &WorkerPool, listener: &TcpListener, kind: ListenerKind) {
+async fn accept(shared: &Arc<Shared>, listener: TcpListener, kind: ListenerKind) {
+    let workers = shared.workers.get_or_init(|| WorkerPool::start(shared));
     loop {
         let Ok(permit) = shared.connections.clone().acquire_owned().await else { return };
         let accepted = match listener.accept().await {

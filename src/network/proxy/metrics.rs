@@ -68,7 +68,8 @@ impl Proxy {
     /// Its ports.
     pub fn ports(&self) -> Vec<PortReport> {
         let table = self.0.table.load();
-        let what = |kind: ListenerKind| match kind {
+        let what = |port, kind| match kind {
+            ListenerKind::Udp => table.udp_ports.get(&port).map(|of| of.name()).unwrap_or_default(),
             ListenerKind::Http => "http".to_owned(),
             ListenerKind::Https => "https".to_owned(),
             ListenerKind::Service(port) => {
@@ -76,13 +77,13 @@ impl Proxy {
             }
         };
         let listeners = lock(&self.0.listeners);
-        let named = listeners
-            .iter()
-            .filter(|(_, listener)| !matches!(listener.kind, ListenerKind::Service(_)));
-        let named_ports: BTreeSet<u16> = named.map(|(port, _)| *port).collect();
-        let listeners = listeners.iter().map(|(port, listener)| {
+        let named = listeners.iter().filter(|(_, listener)| {
+            matches!(listener.kind, ListenerKind::Http | ListenerKind::Https)
+        });
+        let named_ports: BTreeSet<u16> = named.map(|((port, _), _)| *port).collect();
+        let listeners = listeners.iter().map(|((port, _), listener)| {
             let problem = lock(&listener.problem).clone();
-            PortReport { port: *port, what: what(listener.kind), problem }
+            PortReport { port: *port, what: what(*port, listener.kind), problem }
         });
         // Ports of services that the proxy has taken for host names.
         let own = |port: &u16| named_ports.contains(port);

@@ -3,10 +3,18 @@
 //!
 //! `reconciler` follows the copy: it decides which ports are open (`listeners`) and where requests
 //! go (`table`). A connection stays on one thread (`workers`), which has its own connections to
-//! replicas. Start at `forward` for what happens to a request, at `backend` for which replica gets
+//! replicas. Start at `request` for what happens to a request, at `backend` for which replica gets
 //! it.
 
 mod backend;
+mod client_hello;
+mod connector;
+mod error;
+mod proxy_protocol;
+mod request;
+mod request_target;
+mod rules;
+mod udp;
 mod bodies;
 mod certificates;
 mod cluster;
@@ -31,7 +39,6 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustix::process::{Resource, getrlimit};
@@ -45,14 +52,15 @@ pub use self::cluster::{ProxyRpcClient, UntrustedIssuer};
 use self::error_log::ErrorLog;
 use self::listeners::ProxyListener;
 pub use self::metrics::{BackendMetrics, ProxyMetrics, ReplicaMetrics};
+pub use self::request_target::{TargetEscaper, path_readings};
+use self::rules::RuleState;
 use self::table::RoutingTable;
 use self::workers::WorkerPool;
+use crate::access_log::AccessLog;
+use crate::env::Env;
 use crate::limits::PROXY_CONNECTIONS_MAX;
 use crate::model::proxy::Config;
 use crate::services::Services;
-
-/// How long open connections may continue when the proxy stops.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running proxy. Clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -65,15 +73,17 @@ struct Shared {
     certificates: Certificates,
     /// Where requests go.
     table: ArcSwap<RoutingTable>,
-    /// The ports that should be open.
-    listeners: Mutex<BTreeMap<u16, ProxyListener>>,
+    /// The ports that should be open, and whether each is UDP.
+    listeners: Mutex<BTreeMap<(u16, bool), ProxyListener>>,
     /// Started with the first port.
     workers: OnceLock<WorkerPool>,
     /// Connections of clients.
     connections: Arc<Semaphore>,
+    connections_max: usize,
     /// The connections and requests in flight.
     tasks: TaskTracker,
     errors: ErrorLog,
+    rules: RuleState,
     started: Instant,
     /// No new connections, and no new requests on those that are open.
     stop: CancellationToken,
@@ -85,12 +95,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Proxy {
     /// Starts forwarding traffic for the services that proxies of its groups serve.
-    pub fn start(config: Config, services: Services, certificates: Certificates) -> Self {
+    pub fn start(
+        config: Config,
+        services: Services,
+        certificates: Certificates,
+        env: &Env,
+    ) -> Self {
+        certificates.set_default(config.default_certificate.as_ref());
         // Each needs two files: one for the client, one for the replica.
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 3;
         let connections_max =
             PROXY_CONNECTIONS_MAX.min(usize::try_from(files).unwrap_or(usize::MAX)).max(1);
         let this = Self(Arc::new(Shared {
+            rules: RuleState::new(&config, env),
+            connections_max,
             config,
             services,
             certificates,
@@ -112,13 +130,19 @@ impl Proxy {
         self.0.stop.cancel();
         lock(&self.0.listeners).clear();
         self.0.tasks.close();
-        if timeout(DRAIN_TIMEOUT, self.0.tasks.wait()).await.is_err() {
+        let drain = self.0.config.timeouts.drain;
+        if timeout(drain, self.0.tasks.wait()).await.is_err() {
             let left = self.0.tasks.len();
             tracing::warn!(
                 "closing {left} connections that did not end within {} s",
-                DRAIN_TIMEOUT.as_secs()
+                drain.as_secs()
             );
         }
+        self.0.rules.access_log.flush().await;
+    }
+
+    pub fn access_log(&self) -> AccessLog {
+        self.0.rules.access_log.clone()
     }
 }
 

@@ -13,6 +13,7 @@ use super::listeners::{ListenerKind, ProxyListener};
 use super::replica::Replica;
 use super::table::RoutingTable;
 use super::{Shared, lock, workers};
+use crate::model::expose::{ExposeSpec, Mode};
 use crate::services::{ChangedServices, Service, ServiceCatalog};
 
 /// Backends by project and job.
@@ -86,15 +87,19 @@ fn exposed_backends(
     before: &[Arc<Backend>],
 ) -> Vec<Arc<Backend>> {
     let own = service.exposed.iter().filter(|(_, how)| how.is_served_by(&shared.config.groups));
-    let backend = |(port, how): (&_, &crate::model::expose::ExposeSpec)| {
+    let backend = |(port, how): (&_, &ExposeSpec)| {
         let port: &crate::model::name::PortName = port;
         let known = before.iter().find(|backend| backend.port == port.as_str());
+        let mut how = how.clone();
+        how.rules.access_log |= shared.config.access_log;
         match known {
-            Some(known) if known.exposed == *how => known.clone(),
+            Some(known) if known.exposed == how => known.clone(),
             _ => {
                 let counts = known.map(|known| known.counts.clone()).unwrap_or_default();
-                let new = Backend::new((project, job, port.as_str()), how.clone(), counts);
-                if let Some(known) = known {
+                let new = Backend::new((project, job, port.as_str()), how, counts);
+                // Pooled connections were opened by the earlier rules.
+                if let Some(known) = known.filter(|known| known.exposed.rules == new.exposed.rules)
+                {
                     new.replicas.store(known.replicas.load_full());
                 }
                 Arc::new(new)
@@ -129,7 +134,9 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
     let before = backend.replicas.load();
     let with_port = |of: &Backend| {
         let service = known.service(&of.project, &of.job)?;
-        let is_port = |port: &crate::services::CatalogPort| !port.udp && port.name == of.port;
+        let is_port = |port: &crate::services::CatalogPort| {
+            port.udp == (of.exposed.mode == Mode::Udp) && port.name == of.port
+        };
         Some((service, service.ports.iter().position(is_port)?))
     };
     let Some((service, port)) = with_port(backend) else { return };
@@ -162,15 +169,17 @@ fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
     let services = table.ports.keys().map(|port| (*port, ListenerKind::Service(*port)));
     // For the health endpoint, unless a service has that port.
     let health = (http > 0 && !table.all().is_empty()).then_some((http, ListenerKind::Http));
-    let wanted: BTreeMap<u16, ListenerKind> =
-        health.into_iter().chain(services).chain(named).collect();
+    let udp = table.udp_ports.keys().map(|port| (*port, ListenerKind::Udp));
+    let all = health.into_iter().chain(services).chain(named).chain(udp);
+    let wanted: BTreeMap<_, _> =
+        all.map(|(port, kind)| ((port, kind == ListenerKind::Udp), kind)).collect();
     let mut listeners = lock(&shared.listeners);
     if shared.stop.is_cancelled() {
         return;
     }
     listeners.retain(|port, listener| wanted.get(port) == Some(&listener.kind));
-    let open: BTreeSet<u16> = listeners.keys().copied().collect();
+    let open: BTreeSet<_> = listeners.keys().copied().collect();
     for (port, kind) in wanted.into_iter().filter(|(port, _)| !open.contains(port)) {
-        listeners.insert(port, ProxyListener::open(shared, port, kind));
+        listeners.insert(port, ProxyListener::open(shared, port.0, kind));
     }
 }

@@ -11,17 +11,15 @@ use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::bodies::RequestBody;
+use super::connector::Connector;
 use super::counters::StatusCounters;
 use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
 use super::lock;
-use super::replica_stream::ReplicaStream;
+use crate::net::Connection;
 
-/// Timeout for connecting to a replica.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Consecutive failures after which a replica is ejected.
 const EJECTION_THRESHOLD: u32 = 3;
 /// Duration of the first ejection; doubles up to the cap.
@@ -49,7 +47,7 @@ const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 pub(super) type Http1Conn = http1::SendRequest<RequestBody>;
 
 /// Which pooled connections a request may reuse.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ConnReuse {
     /// Any: the request can be retried if the replica is just closing the connection.
     Any,
@@ -148,23 +146,13 @@ impl Replica {
         }
     }
 
-    pub(super) async fn connect(&self) -> io::Result<TcpStream> {
-        match timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address)).await {
-            Ok(stream) => {
-                let stream = stream?;
-                stream.set_nodelay(true)?;
-                Ok(stream)
-            }
-            Err(_) => Err(io::ErrorKind::TimedOut.into()),
-        }
-    }
-
     /// A connection that is ready for a request: an idle one of this thread, or a new one.
     /// An idle one comes with the time of its last response.
     pub(super) async fn http1_conn(
         &self,
         thread: usize,
         reuse: ConnReuse,
+        connector: &Connector<'_>,
     ) -> io::Result<(Http1Conn, Option<Instant>)> {
         if let Some(idle) =
             self.idle.get(thread).filter(|_| matches!(reuse, ConnReuse::Any | ConnReuse::Fresh))
@@ -189,13 +177,12 @@ impl Replica {
                 }
             }
         }
-        let stream = self.connect().await?;
-        let stream = if reuse == ConnReuse::Dedicated {
-            ReplicaStream::for_streams(stream, STREAM_SILENCE)?
-        } else {
-            ReplicaStream::for_short_requests(stream)
-        };
-        Ok((open_http1(stream).await?, None))
+        let ack_timeout = (reuse == ConnReuse::Dedicated).then_some(STREAM_SILENCE);
+        // Boxed, since most requests reuse a connection and need not carry its state.
+        let open = Box::pin(async {
+            open_http1(connector.connect(self.address, ack_timeout, false).await?).await
+        });
+        Ok((open.await?, None))
     }
 
     /// Records that it has closed a connection after this idle time, just as a request was sent.
@@ -220,7 +207,11 @@ impl Replica {
     }
 
     /// An HTTP/2 connection with capacity for one more request.
-    pub(super) async fn http2_conn(&self, thread: usize) -> io::Result<Http2Conn> {
+    pub(super) async fn http2_conn(
+        &self,
+        thread: usize,
+        connector: &Connector<'_>,
+    ) -> io::Result<Http2Conn> {
         let Some(bundles) = self.http2_conns.get(thread) else {
             return Err(io::ErrorKind::NotFound.into());
         };
@@ -234,8 +225,7 @@ impl Replica {
         {
             return Ok(bundle);
         }
-        let stream = self.connect().await?;
-        let stream = ReplicaStream::for_streams(stream, ACK_TIMEOUT)?;
+        let stream = connector.connect(self.address, Some(ACK_TIMEOUT), true).await?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             // So that clients that don't read hold up no others.
@@ -244,12 +234,15 @@ impl Replica {
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection);
         let bundle = Http2Conn { sender, streams: Arc::default() };
-        lock(bundles).push(bundle.clone());
+        // With a client's address in its header, it is that client's alone.
+        if connector.backend.exposed.rules.proxy_protocol.is_none() {
+            lock(bundles).push(bundle.clone());
+        }
         Ok(bundle)
     }
 }
 
-async fn open_http1(stream: ReplicaStream) -> io::Result<Http1Conn> {
+async fn open_http1(stream: Connection) -> io::Result<Http1Conn> {
     let handshake = http1::Builder::new()
         .allow_obsolete_multiline_headers_in_responses(true)
         .allow_spaces_after_header_name_in_responses(true)

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::backend::Backend;
-use crate::model::expose::PathPrefix;
+use super::request_target::{has_parent_segment, path_readings};
+use crate::model::expose::{Mode, PathPrefix};
 
 /// All services that a proxy serves.
 #[derive(Debug, Default)]
@@ -13,12 +14,16 @@ pub(super) struct RoutingTable {
     all: Vec<Arc<Backend>>,
     /// By dedicated port.
     pub(super) ports: BTreeMap<u16, Arc<Backend>>,
+    pub(super) udp_ports: BTreeMap<u16, Arc<Backend>>,
     hosts: BTreeMap<String, Vec<Route>>,
     /// Wildcard routes, by domain.
     domains: BTreeMap<String, Vec<Route>>,
     any: Vec<Route>,
     /// The highest priority of any route.
     top_priority: u32,
+    /// Whether any route admits only some clients.
+    has_restrictions: bool,
+    pub(super) has_passthrough: bool,
 }
 
 #[derive(Debug)]
@@ -32,17 +37,24 @@ impl RoutingTable {
     pub(super) fn new<'b>(backends: impl IntoIterator<Item = &'b Arc<Backend>>) -> Self {
         let mut table = Self::default();
         let mut backends: Vec<_> = backends.into_iter().collect();
-        backends.sort_by_key(|backend| backend.exposed.standby);
+        // Of jobs that share a route, the first one's rules apply.
+        backends.sort_by_key(|backend| {
+            (backend.exposed.standby, !backend.exposed.rules.restricts_access())
+        });
         for backend in backends {
             table.all.push(backend.clone());
             let exposed = &backend.exposed;
             if let Some(port) = exposed.port.and_then(|port| port.number()) {
-                table.ports.entry(port).or_insert_with(|| backend.clone());
+                let ports =
+                    if exposed.mode == Mode::Udp { &mut table.udp_ports } else { &mut table.ports };
+                ports.entry(port).or_insert_with(|| backend.clone());
             }
             if !exposed.is_routed_by_name() {
                 continue;
             }
             table.top_priority = table.top_priority.max(exposed.priority);
+            table.has_restrictions |= exposed.rules.restricts_access();
+            table.has_passthrough |= exposed.mode == Mode::Tls;
             let whole = [PathPrefix::default()];
             let paths = if exposed.paths.is_empty() { &whole[..] } else { &exposed.paths };
             for path in paths {
@@ -54,7 +66,7 @@ impl RoutingTable {
                 if exposed.hosts.is_empty() {
                     add_to(&mut table.any);
                 }
-                for host in &exposed.hosts {
+                for host in exposed.all_hosts() {
                     let routes = match host.domain() {
                         Some(domain) => table.domains.entry(domain.to_owned()),
                         None => table.hosts.entry(host.as_str().to_owned()),
@@ -87,6 +99,42 @@ impl RoutingTable {
             || domain.is_some_and(|domain| self.domains.contains_key(domain))
     }
 
+    /// The service that ends TLS for a server name itself.
+    pub(super) fn passthrough(&self, host: &str) -> Option<&Arc<Backend>> {
+        let host = normalize_host(host);
+        let routes =
+            self.hosts.get(&*host).or_else(|| self.domains.get(host.split_once('.')?.1))?;
+        routes.iter().map(|route| &route.backend).find(|backend| backend.exposed.mode == Mode::Tls)
+    }
+
+    /// Whether a replica of `chosen` may take a path for one that belongs to another route with `auth` or
+    /// `allow`: both routes may lead to the same program.
+    pub(super) fn evades_restriction(&self, host: &str, path: &str, chosen: &Arc<Backend>) -> bool {
+        if !self.has_restrictions {
+            return false;
+        }
+        let readings = path_readings(path);
+        if readings.is_empty() {
+            return false;
+        }
+        let is_restricted = |other: &Arc<Backend>| {
+            !Arc::ptr_eq(other, chosen) && other.exposed.rules.restricts_access()
+        };
+        if has_parent_segment(path) {
+            // Servers resolve it in too many ways.
+            let host = normalize_host(host);
+            let any = self.any.iter().filter(|route| route.backend.project == chosen.project);
+            return self.named(&host).chain(any).any(|route| is_restricted(&route.backend));
+        }
+        readings.iter().filter_map(|path| self.find(host, path)).any(is_restricted)
+    }
+
+    /// The routes of a host name, and then those of its wildcard.
+    fn named(&self, host: &str) -> impl Iterator<Item = &Route> + use<'_> {
+        let domain = host.split_once('.').and_then(|(_, domain)| self.domains.get(domain));
+        [self.hosts.get(host), domain].into_iter().flatten().flatten()
+    }
+
     /// The wildcard by which a host name is routed, unless a route has the name itself.
     pub(super) fn wildcard_of(&self, host: &str) -> Option<String> {
         let (_, domain) = host.split_once('.')?;
@@ -98,8 +146,7 @@ impl RoutingTable {
     /// longest path choose the project; priorities count only within it.
     pub(super) fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
         let host = normalize_host(host);
-        let domain = host.split_once('.').and_then(|(_, domain)| self.domains.get(domain));
-        let named = || [self.hosts.get(&*host), domain].into_iter().flatten().flatten();
+        let named = || self.named(&host);
         let may_answer = |Route { backend, .. }: &Route| {
             !backend.exposed.confined
                 || named().next().is_none()
@@ -138,7 +185,7 @@ pub(super) fn normalize_host(host: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::expose::{ExposeSpec, Mode, ServicePort};
+    use crate::model::expose::{ExposeSpec, ServicePort};
 
     fn backend(job: &str, hosts: &[&str], paths: &[&str], priority: u32) -> Arc<Backend> {
         let exposed = ExposeSpec {

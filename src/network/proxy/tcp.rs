@@ -1,16 +1,17 @@
 //! Plain TCP forwarding.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
-use tokio::net::TcpStream;
 
-use super::Shared;
 use super::backend::{Backend, PickContext, ReplicaGuard};
-use super::replica_stream::ReplicaStream;
+use super::connector::Connector;
+use super::error::ForwardError;
+use super::proxy_protocol::AddressPair;
+use super::{Shared, rules};
+use crate::net::Connection;
 
 /// Bytes of a buffer, one for each direction.
 const BUFFER_BYTES: usize = 16 << 10;
@@ -32,41 +33,43 @@ pub(super) async fn relay(
 /// Forwards a client's connection to a replica. Nothing was sent yet, so every replica may be
 /// tried.
 pub(super) async fn forward_connection(
-    shared: &Arc<Shared>,
+    shared: &Shared,
     backend: &Arc<Backend>,
-    client: TcpStream,
-    from: IpAddr,
+    client: Connection,
+    addresses: AddressPair,
 ) {
-    let refuse = |why: &str| {
-        backend.counts.refused.add(503);
-        shared.errors.record(shared.now(), from, 503, &format!("{} {why}", backend.name()));
-    };
-    let Some(entered) = backend.try_acquire() else {
-        return refuse("has reached max_requests");
-    };
-    let entered = Arc::new(entered);
-    let mut failed = Vec::new();
+    match connect(shared, backend, addresses).await {
+        Ok((replica, _guard)) => relay(client, replica).await,
+        Err(error) => drop(error.record(shared, Some(backend), addresses.0.ip())),
+    }
+}
+
+async fn connect(
+    shared: &Shared,
+    backend: &Arc<Backend>,
+    client: AddressPair,
+) -> Result<(Connection, ReplicaGuard), ForwardError> {
+    let from = client.0.ip();
+    rules::admit(shared, backend, from)?;
+    let permit =
+        Arc::new(backend.try_acquire().ok_or(ForwardError::Busy(backend.exposed.max_requests))?);
+    let connector = Connector { backend, timeout: shared.config.timeouts.connect, client };
+    let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
     loop {
-        let began = shared.now();
-        let asking = PickContext { from, sticky_alloc: None, failed: &failed, now: began };
-        let Some(replica) = backend.pick(asking) else {
-            return refuse("has no replica that accepts a connection");
-        };
-        let given = ReplicaGuard::new(entered.clone(), replica.clone());
-        let stream = replica.connect().await;
-        match stream.and_then(|stream| ReplicaStream::for_streams(stream, SILENCE_TIMEOUT)) {
+        let now = shared.now();
+        let replica = backend
+            .pick(PickContext { from, sticky_alloc: None, failed: &failed, now })
+            .ok_or(error)?;
+        let guard = ReplicaGuard::new(permit.clone(), replica.clone());
+        match connector.connect(replica.address, Some(SILENCE_TIMEOUT), false).await {
             Ok(stream) => {
                 replica.record_success();
                 replica.accepted.fetch_add(1, Relaxed);
-                relay(client, stream).await;
-                drop(given);
-                return;
+                return Ok((stream, guard));
             }
-            Err(error) => {
-                tracing::debug!(service = backend.name(), %error, "a replica takes no connection");
-                replica.record_failure(began, shared.now(), true);
-                failed.push(replica.alloc);
-            }
+            Err(why) => error = ForwardError::Broken(why.to_string()),
         }
+        replica.record_failure(now, shared.now(), true);
+        failed.push(replica.alloc);
     }
 }

@@ -8,45 +8,57 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// How long a write to a client may be blocked.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+use super::request_target::TargetEscaper;
+use crate::model::proxy::ProxyTimeouts;
 
-/// How long a client may take to send enough bytes to detect its protocol.
-const PROTOCOL_DETECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A client that closes within this time after its request still gets the response.
 const HALF_CLOSE_PERIOD: Duration = Duration::from_secs(1);
-/// How long that response may pause, since the client may be gone after all.
-const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the rest of an upload is discarded before the connection is closed.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last HTTP/1 request of a connection.
 #[derive(Debug, Default)]
 pub(super) struct LastRequest {
-    exists: AtomicBool,
-    has_body: AtomicBool,
+    /// Counts from 1; 0 if there is none.
+    number: AtomicU64,
+    /// Its number until its body has been read, then 0.
+    unread_body: AtomicU64,
 }
 
 impl LastRequest {
     pub(super) fn record(&self, has_body: bool) {
-        self.exists.store(true, Relaxed);
-        self.has_body.store(has_body, Relaxed);
+        let number = self.number() + 1;
+        self.number.store(number, Relaxed);
+        self.unread_body.store(if has_body { number } else { 0 }, Relaxed);
+    }
+
+    pub(super) fn number(&self) -> u64 {
+        self.number.load(Relaxed)
+    }
+
+    pub(super) fn record_body_end(&self, number: u64) {
+        let _ = self.unread_body.compare_exchange(number, 0, Relaxed, Relaxed);
+    }
+
+    fn has_unread_body(&self) -> bool {
+        self.unread_body.load(Relaxed) > 0
     }
 
     /// The connection has switched to another protocol.
     pub(super) fn clear(&self) {
-        self.exists.store(false, Relaxed);
-        self.has_body.store(false, Relaxed);
+        self.number.store(0, Relaxed);
+        self.unread_body.store(0, Relaxed);
     }
 }
 
@@ -58,6 +70,11 @@ pub(super) struct TimeoutStream<S> {
     detecting: Option<(Pin<Box<Sleep>>, usize)>,
     write_timer: Option<Pin<Box<Sleep>>>,
     last_request: Arc<LastRequest>,
+    timeouts: ProxyTimeouts,
+    /// For the request after the one with this number.
+    escaper: (u64, TargetEscaper),
+    /// Its output that has not been read yet.
+    escaped: Bytes,
     last_read: Instant,
     /// A byte that was read while watching for the end.
     read_ahead: Option<u8>,
@@ -67,12 +84,15 @@ pub(super) struct TimeoutStream<S> {
 }
 
 impl<S> TimeoutStream<S> {
-    pub(super) fn new(stream: S, last_request: Arc<LastRequest>) -> Self {
+    pub(super) fn new(stream: S, last_request: Arc<LastRequest>, timeouts: ProxyTimeouts) -> Self {
         Self {
             stream,
-            detecting: Some((Box::pin(sleep(PROTOCOL_DETECT_TIMEOUT)), 0)),
+            detecting: Some((Box::pin(sleep(timeouts.idle)), 0)),
             write_timer: None,
             last_request,
+            timeouts,
+            escaper: (0, TargetEscaper::Method),
+            escaped: Bytes::new(),
             last_read: Instant::now(),
             read_ahead: None,
             half_closed_timer: None,
@@ -91,6 +111,27 @@ impl<S> TimeoutStream<S> {
         }
     }
 
+    /// Escapes the request line in the bytes from `start` on. Unless a body is being read, hyper reads
+    /// only for the head of the next request.
+    fn escape_target(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
+        let number = self.last_request.number();
+        if self.last_request.has_unread_body() || number < self.escaper.0 {
+            return;
+        }
+        if number > self.escaper.0 {
+            self.escaper = (number, TargetEscaper::Method);
+        }
+        if let Some(escaped) = self.escaper.1.escape(&buffer.filled()[start..]) {
+            buffer.set_filled(start);
+            self.escaped = escaped.into();
+            self.read_escaped(buffer);
+        }
+    }
+
+    fn read_escaped(&mut self, buffer: &mut ReadBuf<'_>) {
+        buffer.put_slice(&self.escaped.split_to(self.escaped.len().min(buffer.remaining())));
+    }
+
     fn with_write_timeout<T>(
         &mut self,
         cx: &mut Context<'_>,
@@ -100,7 +141,7 @@ impl<S> TimeoutStream<S> {
             self.write_timer = None;
             return done;
         }
-        let stalled = self.write_timer.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
+        let stalled = self.write_timer.get_or_insert_with(|| Box::pin(sleep(self.timeouts.client)));
         stalled.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
@@ -109,7 +150,7 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
     /// Fails if an HTTP/1 client has given up. hyper does not read while a response is pending, but
     /// it flushes whenever its task is woken.
     fn check_client(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        if !self.last_request.exists.load(Relaxed)
+        if self.last_request.number() == 0
             || self.read_ahead.is_some()
             || self.linger_timer.is_some()
         {
@@ -136,7 +177,7 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
             }
         }
         let timer =
-            self.half_closed_timer.get_or_insert_with(|| Box::pin(sleep(HALF_CLOSED_TIMEOUT)));
+            self.half_closed_timer.get_or_insert_with(|| Box::pin(sleep(self.timeouts.client)));
         if timer.as_mut().poll(cx).is_ready() {
             Err(io::ErrorKind::TimedOut.into())
         } else {
@@ -146,7 +187,7 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
 
     fn on_write(&mut self) {
         if let Some(timer) = &mut self.half_closed_timer {
-            timer.as_mut().reset(Instant::now() + HALF_CLOSED_TIMEOUT);
+            timer.as_mut().reset(Instant::now() + self.timeouts.client);
         }
     }
 
@@ -171,6 +212,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.escaped.is_empty() {
+            self.read_escaped(buffer);
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         let read = match self.read_ahead.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => {
@@ -181,6 +226,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         };
         if read.is_ready() {
             self.last_read = Instant::now();
+            self.escape_target(buffer, before);
         }
         if let Some((left, _)) = &mut self.detecting {
             match read {
@@ -231,7 +277,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         if self.linger_timer.is_none() {
             ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
         }
-        if self.last_request.has_body.load(Relaxed) {
+        if self.last_request.has_unread_body() {
             ready!(self.poll_linger(cx));
         }
         Poll::Ready(Ok(()))
@@ -244,40 +290,42 @@ mod tests {
 
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    const TIMEOUTS: ProxyTimeouts =
+        ProxyTimeouts { idle: TIMEOUT, client: TIMEOUT, connect: TIMEOUT, drain: TIMEOUT };
+
     #[tokio::test(start_paused = true)]
     async fn a_client_has_its_time_to_say_what_it_speaks() {
         for (first, is_known) in
             [("", false), ("P", false), ("PRI * HTTP/1.1", true), ("GET", true)]
         {
             let (ours, mut client) = tokio::io::duplex(100);
-            let mut ours = TimeoutStream::new(ours, Arc::default());
+            let mut ours = TimeoutStream::new(ours, Arc::default(), TIMEOUTS);
             client.write_all(first.as_bytes()).await.unwrap();
             let mut all = [0; 100];
             if !first.is_empty() {
                 assert_eq!(ours.read(&mut all).await.unwrap(), first.len());
             }
-            let more = tokio::time::timeout(2 * PROTOCOL_DETECT_TIMEOUT, ours.read(&mut all)).await;
+            let more = tokio::time::timeout(2 * TIMEOUT, ours.read(&mut all)).await;
             assert_eq!(more.is_err(), is_known, "{first}: {more:?}");
         }
         let (ours, mut client) = tokio::io::duplex(100);
-        let mut ours = TimeoutStream::new(ours, Arc::default());
+        let mut ours = TimeoutStream::new(ours, Arc::default(), TIMEOUTS);
         for part in PREFACE.chunks(5) {
             client.write_all(part).await.unwrap();
             ours.read_exact(&mut vec![0; part.len()]).await.unwrap();
         }
-        assert!(
-            tokio::time::timeout(2 * PROTOCOL_DETECT_TIMEOUT, ours.read(&mut [0])).await.is_err()
-        );
+        assert!(tokio::time::timeout(2 * TIMEOUT, ours.read(&mut [0])).await.is_err());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_is_given_up() {
         let (ours, mut client) = tokio::io::duplex(10);
-        let mut ours = TimeoutStream::new(ours, Arc::default());
+        let mut ours = TimeoutStream::new(ours, Arc::default(), TIMEOUTS);
         ours.write_all(&[0; 10]).await.unwrap();
         let mut buffer = [0; 10];
         let (wrote, read) = tokio::join!(ours.write_all(&[0; 10]), async {
-            tokio::time::sleep(WRITE_TIMEOUT / 2).await;
+            tokio::time::sleep(TIMEOUT / 2).await;
             client.read_exact(&mut buffer).await
         });
         assert!(wrote.is_ok() && read.is_ok());

@@ -1,99 +1,123 @@
 //! Serves a client's connection.
 
-use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderValue;
+use http::{HeaderValue, Request, Version};
+use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::Shared;
-use super::forward::{self, ClientConn};
+use super::backend::Backend;
+use super::connector::HANDSHAKE_TIMEOUT;
 use super::headers::ClientOrigin;
 use super::listeners::ListenerKind;
 use super::liveness::enable_keepalive;
-use super::tcp;
+use super::proxy_protocol::{self, AddressPair};
+use super::request::{ClientConn, handle_request};
 use super::timeout_stream::TimeoutStream;
 use super::workers::AcceptedConn;
+use super::{Shared, client_hello, tcp};
 use crate::limits::{PROXY_HEAD_BYTES_MAX, PROXY_HEADERS_MAX, PROXY_STREAMS_MAX};
 use crate::model::expose::Mode;
+use crate::net::Connection;
 
-/// Timeout for the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for the head of a request, and for an idle connection.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval of checks whether an HTTP/2 client is still there.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Serves a connection until it ends.
 pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: AcceptedConn) {
-    let AcceptedConn { stream, from, kind, permit } = accepted;
-    let Ok(stream) = TcpStream::from_std(stream) else { return };
-    let _ = stream.set_nodelay(true);
-    let _ = enable_keepalive(&stream, tcp::SILENCE_TIMEOUT);
-    let Ok(local) = stream.local_addr() else { return };
-    let address = from.ip().to_canonical();
-    let text = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
-    let client = ClientConn {
-        thread,
-        address,
-        local,
-        last_request: Arc::default(),
-        origin: ClientOrigin {
-            address: text(address.to_string()),
-            port: local.port().into(),
-            proto: HeaderValue::from_static(if kind == ListenerKind::Https {
-                "https"
-            } else {
-                "http"
-            }),
-            trusted: shared.config.trusted.iter().any(|range| range.contains(address)),
-        },
-        port: match kind {
-            ListenerKind::Service(port) => Some(port),
-            ListenerKind::Http | ListenerKind::Https => None,
-        },
-        shared,
+    let AcceptedConn { stream, from, kind, permit: _permit } = accepted;
+    let opening = async {
+        let mut stream = TcpStream::from_std(stream)?;
+        stream.set_nodelay(true)?;
+        enable_keepalive(&stream, tcp::SILENCE_TIMEOUT)?;
+        let addresses = addresses(&shared, &mut stream, from).await?;
+        io::Result::Ok((addresses, open(&shared, stream, kind).await?))
     };
-    match kind {
-        ListenerKind::Http => http(client, stream).await,
-        ListenerKind::Https => {
-            let certificates = &client.shared.certificates;
-            let accepted =
-                timeout(HANDSHAKE_TIMEOUT, certificates.accept(&client.shared, stream)).await;
-            match accepted {
-                Ok(Ok(stream)) => http(client, stream).await,
-                Ok(Err(error)) => tracing::trace!(%from, %error, "TLS did not begin"),
-                Err(_) => {}
-            }
-        }
-        ListenerKind::Service(port) => {
-            let backend = client.shared.table.load().ports.get(&port).cloned();
-            match backend {
-                Some(backend) if backend.exposed.mode == Mode::Tcp => {
-                    tcp::forward_connection(&client.shared, &backend, stream, address).await;
-                }
-                Some(_) => http(client, stream).await,
-                None => {}
-            }
-        }
+    let ((peer, local), (stream, backend)) =
+        match timeout(HANDSHAKE_TIMEOUT, Box::pin(opening)).await {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(error)) => return tracing::trace!(%from, %error, "a connection did not begin"),
+            Err(_) => return,
+        };
+    if let Some(backend) = backend {
+        return Box::pin(tcp::forward_connection(&shared, &backend, stream, (peer, local))).await;
     }
-    drop(permit);
+    let origin = ClientOrigin {
+        address: peer.ip().to_string().parse().unwrap_or(HeaderValue::from_static("")),
+        port: local.port().into(),
+        proto: HeaderValue::from_static(if kind == ListenerKind::Https { "https" } else { "http" }),
+        trusted: shared.config.trusts(peer.ip()),
+    };
+    let port = if let ListenerKind::Service(port) = kind { Some(port) } else { None };
+    let client =
+        ClientConn { shared, thread, peer, local, last_request: Arc::default(), origin, port };
+    http(client.into(), stream).await;
 }
 
-async fn http(client: ClientConn, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+/// The two ends of a client's connection, which a balancer in front may state.
+async fn addresses(
+    shared: &Shared,
+    stream: &mut TcpStream,
+    from: SocketAddr,
+) -> io::Result<AddressPair> {
+    let canonical =
+        |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+    let (mut pair, sender) = ((from, stream.local_addr()?), from.ip().to_canonical());
+    if shared.config.proxy_protocol && shared.config.trusts(sender) {
+        let stated = proxy_protocol::read(stream).await.inspect_err(|error| {
+            if error.kind() == io::ErrorKind::Other {
+                shared.errors.record(shared.now(), sender, 400, &format!("PROXY header: {error}"));
+            }
+        });
+        pair = stated?.unwrap_or(pair);
+    }
+    Ok((canonical(pair.0), canonical(pair.1)))
+}
+
+/// The connection to read HTTP from, or with the service that gets it as it is.
+async fn open(
+    shared: &Shared,
+    stream: TcpStream,
+    kind: ListenerKind,
+) -> io::Result<(Connection, Option<Arc<Backend>>)> {
+    let table = shared.table.load_full();
+    let encrypted: Connection = match kind {
+        ListenerKind::Https if table.has_passthrough => {
+            let (name, stream) = client_hello::server_name(stream).await?;
+            if let Some(backend) = name.and_then(|name| table.passthrough(&name)) {
+                return Ok((stream, Some(backend.clone())));
+            }
+            stream
+        }
+        ListenerKind::Https => Box::new(stream),
+        ListenerKind::Service(port) => {
+            let backend = table.ports.get(&port).ok_or(io::ErrorKind::NotFound)?;
+            return Ok((
+                Box::new(stream),
+                (backend.exposed.mode != Mode::Http).then(|| backend.clone()),
+            ));
+        }
+        ListenerKind::Http | ListenerKind::Udp => return Ok((Box::new(stream), None)),
+    };
+    Ok((Box::new(shared.certificates.accept(shared, encrypted).await?), None))
+}
+
+async fn http(client: Arc<ClientConn>, stream: Connection) {
+    let (shared, timeouts) = (&client.shared, client.shared.config.timeouts);
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
         .timer(TokioTimer::new())
         // `TimeoutStream` detects a client that has given up.
         .half_close(true)
-        .header_read_timeout(HEADER_TIMEOUT)
+        .header_read_timeout(timeouts.idle)
         .max_buf_size(PROXY_HEAD_BYTES_MAX)
         .max_headers(PROXY_HEADERS_MAX);
     builder
@@ -104,14 +128,17 @@ async fn http(client: ClientConn, stream: impl AsyncRead + AsyncWrite + Unpin + 
         .max_concurrent_streams(PROXY_STREAMS_MAX)
         .max_header_list_size(PROXY_HEAD_BYTES_MAX as u32)
         .adaptive_window(true);
-    let stream = TokioIo::new(TimeoutStream::new(stream, client.last_request.clone()));
-    let client = Arc::new(client);
-    let stop = client.shared.stop.clone();
-    let service = service_fn(move |request| {
-        let client = client.clone();
-        async move { Ok::<_, Infallible>(forward::handle_request(client, request).await) }
+    let stream = TokioIo::new(TimeoutStream::new(stream, client.last_request.clone(), timeouts));
+    let service = service_fn(|request: Request<Incoming>| {
+        // Before hyper reads on.
+        if request.version() < Version::HTTP_2 {
+            client.last_request.record(!request.body().is_end_stream());
+        }
+        handle_request(client.clone(), request)
     });
     let mut connection = std::pin::pin!(builder.serve_connection_with_upgrades(stream, service));
+    // Its own token: polling one takes its lock, which all threads would share.
+    let stop = shared.stop.child_token();
     let ended = tokio::select! {
         ended = &mut connection => ended,
         () = stop.cancelled() => {
@@ -119,7 +146,13 @@ async fn http(client: ClientConn, stream: impl AsyncRead + AsyncWrite + Unpin + 
             connection.await
         }
     };
-    if let Err(error) = ended {
-        tracing::trace!(%error, "a connection failed");
+    let Err(error) = ended else { return };
+    match error.downcast_ref::<hyper::Error>().filter(|error| error.is_parse()) {
+        // hyper has answered it.
+        Some(error) => {
+            let status = if error.is_parse_too_large() { 431 } else { 400 };
+            shared.errors.record(shared.now(), client.peer.ip(), status, &error.to_string());
+        }
+        None => tracing::trace!(%error, "a connection failed"),
     }
 }

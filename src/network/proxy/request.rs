@@ -1,0 +1,166 @@
+//! Routes a request to its service. `rules` then applies the route's rules, if it has any, and
+//! `forward` sends it to a replica.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use http::header::{HOST, LOCATION};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
+use hyper::body::Incoming;
+
+use super::Shared;
+use super::backend::Backend;
+use super::bodies::ResponseBody;
+use super::error::{ForwardError, text_response};
+use super::forward::Forwarding;
+use super::headers::{self, ClientOrigin};
+use super::table::normalize_host;
+use super::timeout_stream::LastRequest;
+use crate::model::expose::Mode;
+
+/// The path prefix of ACME HTTP-01 challenges.
+const ACME_CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+/// The proxy's health endpoint.
+const HEALTH_PATH: &str = "/.well-known/orch-proxy";
+
+/// A client's connection.
+#[derive(Debug)]
+pub(super) struct ClientConn {
+    pub(super) shared: Arc<Shared>,
+    pub(super) thread: usize,
+    /// Its two ends; with the PROXY protocol, those of the original connection.
+    pub(super) peer: SocketAddr,
+    pub(super) local: SocketAddr,
+    pub(super) last_request: Arc<LastRequest>,
+    pub(super) origin: ClientOrigin,
+    /// The service port that it connected to; none: requests are routed by name.
+    pub(super) port: Option<u16>,
+}
+
+pub(super) async fn handle_request(
+    client: Arc<ClientConn>,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, Infallible> {
+    let ((mut request, body), shared) = (request.into_parts(), &*client.shared);
+    if let Some(text) = own_response(&client, request.uri.path()) {
+        return Ok(text_response(StatusCode::OK, text));
+    }
+    let forwarded = client
+        .origin
+        .trusted
+        .then(|| headers::forwarded_client(&request.headers, &shared.config.trusted))
+        .flatten();
+    let from = forwarded.unwrap_or(client.peer.ip());
+    let (backend, host) = match route(&client, &request) {
+        Ok(routed) => routed,
+        Err(error) => return Ok(error.respond(shared, None, from)),
+    };
+    let mut forwarding = Forwarding {
+        client: &client,
+        backend: &backend,
+        host: host.to_str().unwrap_or_default(),
+        from,
+        secure: headers::is_secure(&request.headers, &client.origin),
+        is_grpc: headers::is_grpc(&request),
+        replica: None,
+    };
+    let version = request.version;
+    headers::rewrite_request(&mut request, &host, &client.origin, forwarded);
+    let response = if let Some(rules) = &backend.rules {
+        // Boxed, so that routes without rules don't carry its state.
+        Box::pin(rules.apply(forwarding, version, request, body)).await
+    } else if let Some(redirect) = redirect(&forwarding, &request) {
+        redirect
+    } else {
+        forwarding
+            .send(request, body)
+            .await
+            .unwrap_or_else(|error| error.respond(shared, Some(&backend), from))
+    };
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        client.last_request.clear();
+    }
+    Ok(response)
+}
+
+/// The text for a path that the proxy serves itself.
+fn own_response(client: &ClientConn, path: &str) -> Option<String> {
+    match path {
+        _ if client.port.is_some() => None,
+        HEALTH_PATH => Some("ready\n".to_owned()),
+        _ => client.shared.certificates.challenge_response(path.strip_prefix(ACME_CHALLENGE_PATH)?),
+    }
+}
+
+/// The host that a request is for, as it was sent. HTTP/1.0 need not name one: then it is the
+/// proxy's address.
+fn host(request: &request::Parts, local: SocketAddr) -> Option<HeaderValue> {
+    if let Some(authority) = request.uri.authority() {
+        // As in the header, without a user.
+        return authority.as_str().rsplit('@').next()?.parse().ok();
+    }
+    if request.version < Version::HTTP_11 && !request.headers.contains_key(HOST) {
+        return local.to_string().parse().ok();
+    }
+    let mut hosts = request.headers.get_all(HOST).iter();
+    hosts.next().filter(|_| hosts.next().is_none()).cloned()
+}
+
+fn route(
+    client: &ClientConn,
+    request: &request::Parts,
+) -> Result<(Arc<Backend>, HeaderValue), ForwardError> {
+    if request.method == Method::CONNECT {
+        return Err(ForwardError::Connect);
+    }
+    if headers::has_unknown_coding(&request.headers) {
+        return Err(ForwardError::UnknownCoding);
+    }
+    let host = host(request, client.local).ok_or(ForwardError::NoHost)?;
+    let (name, path) = (host.to_str().map_err(|_| ForwardError::NoHost)?, request.uri.path());
+    let table = client.shared.table.load();
+    let found = match client.port {
+        Some(port) => table.ports.get(&port),
+        None => table.find(name, path),
+    };
+    let backend = found.ok_or_else(|| ForwardError::Unknown(format!("{name}{path}")))?;
+    if client.port.is_none() && table.evades_restriction(name, path, backend) {
+        return Err(ForwardError::AmbiguousPath);
+    }
+    Ok((backend.clone(), host))
+}
+
+/// The response to a request that has to come with TLS, or under another name.
+pub(super) fn redirect(
+    forwarding: &Forwarding<'_>,
+    request: &request::Parts,
+) -> Option<Response<ResponseBody>> {
+    let Forwarding { client, backend, host, from, secure, .. } = *forwarding;
+    let exposed = &backend.exposed;
+    if exposed.mode == Mode::Tls && secure {
+        return Some(ForwardError::Misdirected.respond(&client.shared, Some(backend), from));
+    }
+    let needs_tls = !secure && (exposed.redirect_to_https || exposed.mode == Mode::Tls);
+    let is_alias =
+        exposed.rules.redirect_from.iter().any(|alias| alias.as_str() == normalize_host(host));
+    if client.port.is_some() || !(needs_tls || is_alias) {
+        return None;
+    }
+    let name = if is_alias { exposed.hosts.first()?.as_str().into() } else { normalize_host(host) };
+    let port = match client.shared.config.https_port {
+        _ if !needs_tls => host.rfind(':').map_or("", |colon| &host[colon..]).to_owned(),
+        // Without a port of its own, TLS ends in front of this proxy.
+        0 | 443 => String::new(),
+        port => format!(":{port}"),
+    };
+    let scheme = if secure || needs_tls { "https" } else { "http" };
+    let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
+    let safe = matches!(request.method, Method::GET | Method::HEAD);
+    let status = if safe { StatusCode::MOVED_PERMANENTLY } else { StatusCode::PERMANENT_REDIRECT };
+    let mut response = text_response(status, "");
+    if let Ok(to) = HeaderValue::try_from(format!("{scheme}://{name}{port}{path}")) {
+        response.headers_mut().insert(LOCATION, to);
+    }
+    Some(response)
+}

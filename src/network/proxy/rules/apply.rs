@@ -1,0 +1,171 @@
+//! Applies a route's rules to a request and its response, in a fixed order.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use http::header::{EXPECT, HOST, SET_COOKIE, UPGRADE};
+use http::uri::Scheme;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri, Version, request};
+use hyper::body::{Body as _, Incoming};
+use tokio::time::Instant;
+
+use super::basic_auth::BasicAuth;
+use super::forward_auth::ForwardAuth;
+use super::log_entry::{AccessEntry, millis_since};
+use super::{admit, compress};
+use crate::model::expose::PathPrefix;
+use crate::model::route_rules::{RouteAuth, RouteRules, Upstream};
+use crate::proxy::bodies::ResponseBody;
+use crate::proxy::error::ForwardError;
+use crate::proxy::forward::Forwarding;
+use crate::proxy::headers::remove_with_aliases;
+use crate::proxy::request::redirect;
+use crate::proxy::request_target::has_parent_segment;
+
+/// The parts of a route's rules that are prepared once.
+#[derive(Debug)]
+pub(in crate::proxy) struct HttpRules {
+    request_headers: Vec<(HeaderName, HeaderValue)>,
+    response_headers: Vec<(HeaderName, HeaderValue)>,
+    auth: Option<Authenticator>,
+}
+
+#[derive(Debug)]
+enum Authenticator {
+    Basic(BasicAuth),
+    Forward(ForwardAuth),
+}
+
+impl HttpRules {
+    /// The reader of job files has checked the headers.
+    pub(in crate::proxy) fn new(rules: &RouteRules, job: &str) -> Self {
+        let parse = |all: &BTreeMap<String, String>| {
+            all.iter()
+                .filter_map(|(name, value)| name.parse().ok().zip(value.parse().ok()))
+                .collect()
+        };
+        let auth = rules.auth.as_ref().map(|auth| match auth {
+            RouteAuth::Basic { users, realm } => {
+                Authenticator::Basic(BasicAuth::new(users, realm.as_deref().unwrap_or(job)))
+            }
+            RouteAuth::Forward { url, headers } => {
+                let headers = headers.iter().filter_map(|name| name.parse().ok()).collect();
+                Authenticator::Forward(ForwardAuth { url: url.clone(), headers })
+            }
+        });
+        Self {
+            request_headers: parse(&rules.request_headers),
+            response_headers: parse(&rules.response_headers),
+            auth,
+        }
+    }
+
+    /// Answers a request, which the client sent in this version of HTTP.
+    pub(in crate::proxy) async fn apply(
+        &self,
+        mut of: Forwarding<'_>,
+        version: Version,
+        mut request: request::Parts,
+        body: Incoming,
+    ) -> Response<ResponseBody> {
+        let mut entry = of
+            .backend
+            .exposed
+            .rules
+            .access_log
+            .then(|| AccessEntry::begin(&of, version, &mut request));
+        let outcome = self.forward(&mut of, request, body, entry.as_mut()).await;
+        if let (Some(entry), Err(error)) = (&mut entry, &outcome) {
+            entry.error = Some(error.to_string());
+        }
+        let mut response = outcome
+            .unwrap_or_else(|error| error.respond(&of.client.shared, Some(of.backend), of.from));
+        set_headers(response.headers_mut(), &self.response_headers);
+        match entry {
+            Some(entry) => entry.attach(response),
+            None => response,
+        }
+    }
+
+    async fn forward(
+        &self,
+        of: &mut Forwarding<'_>,
+        mut request: request::Parts,
+        body: Incoming,
+        entry: Option<&mut AccessEntry>,
+    ) -> Result<Response<ResponseBody>, ForwardError> {
+        let (paths, rules) = (&of.backend.exposed.paths, &of.backend.exposed.rules);
+        admit(&of.client.shared, of.backend, of.from)?;
+        // Before a password is asked for without TLS.
+        if let Some(redirect) = redirect(of, &request) {
+            return Ok(redirect);
+        }
+        if let Some(max) = rules.max_body.filter(|max| body.size_hint().lower() > *max) {
+            return Err(ForwardError::TooLarge(max));
+        }
+        let mut cookies = Vec::new();
+        match &self.auth {
+            Some(Authenticator::Basic(basic)) => basic.check(of, &mut request.headers).await?,
+            Some(Authenticator::Forward(forward)) => match forward.check(of, &mut request).await? {
+                ControlFlow::Break(refusal) => return Ok(refusal),
+                ControlFlow::Continue(set) => cookies = set,
+            },
+            None => {}
+        }
+        let accepts_gzip = rules.compress && compress::accepts_gzip(&request.headers);
+        if rules.strip_prefix {
+            strip_prefix(&mut request, paths).ok_or(ForwardError::Invalid("a path with .."))?;
+        }
+        set_headers(&mut request.headers, &self.request_headers);
+        if of.is_grpc || (rules.upstream == Upstream::H2c && !request.headers.contains_key(UPGRADE))
+        {
+            convert_to_http2(&mut request, of.host, rules.upstream)
+                .ok_or(ForwardError::Invalid("this header Host"))?;
+        }
+        let sent = Instant::now();
+        let response = of.send(request, body).await;
+        if let Some(entry) = entry {
+            (entry.replica, entry.upstream_ms) =
+                (of.replica, of.replica.map(|_| millis_since(sent)));
+        }
+        let mut response = response?;
+        for cookie in cookies {
+            response.headers_mut().append(SET_COOKIE, cookie);
+        }
+        Ok(if rules.compress { compress::apply(response, accepts_gzip) } else { response })
+    }
+}
+
+fn set_headers(headers: &mut HeaderMap, changes: &[(HeaderName, HeaderValue)]) {
+    for (name, _) in changes {
+        remove_with_aliases(headers, name);
+    }
+    headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()).cloned());
+}
+
+/// Removes the longest matching path. Fails if the rest could lead out of it.
+fn strip_prefix(request: &mut request::Parts, paths: &[PathPrefix]) -> Option<()> {
+    let matching = paths.iter().filter(|path| path.matches(request.uri.path()));
+    let prefixes = matching.map(|path| path.as_str().trim_end_matches(['*', '/']));
+    let Some(prefix) =
+        prefixes.filter(|prefix| !prefix.is_empty()).max_by_key(|prefix| prefix.len())
+    else {
+        return Some(());
+    };
+    let rest = request.uri.path_and_query()?.as_str().strip_prefix(prefix)?;
+    request.uri = format!("/{}", rest.strip_prefix('/').unwrap_or(rest)).parse().ok()?;
+    let header = (HeaderName::from_static("x-forwarded-prefix"), prefix.parse().ok()?);
+    set_headers(&mut request.headers, &[header]);
+    (!has_parent_segment(request.uri.path())).then_some(())
+}
+
+fn convert_to_http2(request: &mut request::Parts, host: &str, upstream: Upstream) -> Option<()> {
+    let header = request.headers.remove(HOST);
+    let uri = Uri::builder()
+        .scheme(if upstream == Upstream::Https { Scheme::HTTPS } else { Scheme::HTTP })
+        .authority(header.as_ref().map_or(host.as_bytes(), HeaderValue::as_bytes))
+        .path_and_query(request.uri.path_and_query()?.clone());
+    (request.uri, request.version) = (uri.build().ok()?, Version::HTTP_2);
+    request.headers.remove(EXPECT);
+    Some(())
+}

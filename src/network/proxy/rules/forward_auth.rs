@@ -1,0 +1,123 @@
+//! Asks another service whether a request may pass, in the way that oauth2-proxy and Authelia expect
+//! from Traefik and Caddy.
+
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SET_COOKIE, TE, UPGRADE};
+use http::{HeaderName, HeaderValue, Response, request};
+
+use crate::env::egress::{EgressError, EgressRequest, Url};
+use crate::model::agent::DOMAIN;
+use crate::proxy::bodies::ResponseBody;
+use crate::proxy::error::ForwardError;
+use crate::proxy::forward::Forwarding;
+use crate::proxy::headers::{remove_hop_by_hop, remove_with_aliases};
+
+const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes of a response, such as a login page.
+const BODY_BYTES: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct ForwardAuth {
+    pub(super) url: String,
+    /// Copied from its response to the request.
+    pub(super) headers: Vec<HeaderName>,
+}
+
+fn unavailable(why: impl std::fmt::Display) -> ForwardError {
+    ForwardError::AuthUnavailable(format!("auth.forward: {why}"))
+}
+
+impl ForwardAuth {
+    /// Returns the service's refusal, or else the cookies that it sets.
+    pub(super) async fn check(
+        &self,
+        of: &Forwarding<'_>,
+        request: &mut request::Parts,
+    ) -> Result<ControlFlow<Response<ResponseBody>, Vec<HeaderValue>>, ForwardError> {
+        let _permit =
+            of.backend.try_acquire().ok_or(ForwardError::Busy(of.backend.exposed.max_requests))?;
+        let (url, may_be_local) = self.target(of)?;
+        let mut question = EgressRequest::get(url).timeout(AUTH_TIMEOUT);
+        question.headers = request.headers.clone();
+        remove_hop_by_hop(&mut question.headers);
+        for name in [HOST, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, TE, UPGRADE] {
+            question.headers.remove(name);
+        }
+        // The service decides by these, so that not even a trusted proxy may state them.
+        let (method, uri) =
+            (request.method.as_str(), request.uri.path_and_query().map_or("/", |uri| uri.as_str()));
+        let scheme = if of.secure { "https" } else { "http" };
+        for (name, value) in [
+            ("x-forwarded-method", Some(method)),
+            ("x-forwarded-proto", Some(scheme)),
+            ("x-forwarded-host", Some(of.host)),
+            ("x-forwarded-uri", Some(uri)),
+            ("x-forwarded-for", Some(&of.from.to_string())),
+            ("x-forwarded-prefix", None),
+            ("x-original-method", Some(method)),
+            ("x-original-uri", Some(uri)),
+            ("x-original-url", Some(&format!("{scheme}://{}{uri}", of.host))),
+        ] {
+            let name = HeaderName::from_static(name);
+            remove_with_aliases(&mut question.headers, &name);
+            if let Some(value) = value {
+                question.headers.insert(name, value.parse().map_err(unavailable)?);
+            }
+        }
+        let client = &of.client.shared.rules.auth_clients[usize::from(may_be_local)];
+        let mut answer = client.send(question).await.map_err(|error| match error {
+            EgressError::Forbidden => unavailable("proxies don't call this address"),
+            error => unavailable(error),
+        })?;
+        let body = answer.body(BODY_BYTES).await.map_err(unavailable)?;
+        if !answer.status().is_success() {
+            let mut refusal = Response::new(ResponseBody::text(body));
+            (*refusal.status_mut(), *refusal.headers_mut()) =
+                (answer.status(), answer.headers().clone());
+            remove_hop_by_hop(refusal.headers_mut());
+            of.backend.counts.refused.add(refusal.status().as_u16());
+            return Ok(ControlFlow::Break(refusal));
+        }
+        for name in &self.headers {
+            remove_with_aliases(&mut request.headers, name);
+            for value in answer.headers().get_all(name) {
+                request.headers.append(name, value.clone());
+            }
+        }
+        Ok(ControlFlow::Continue(answer.headers().get_all(SET_COOKIE).iter().cloned().collect()))
+    }
+
+    /// The URL to call, and whether it may have a loopback address. The name of a job stands for one
+    /// of its replicas: a proxy's host need not have an agent's DNS.
+    fn target(&self, of: &Forwarding<'_>) -> Result<(Url, bool), ForwardError> {
+        let mut url = Url::parse(&self.url).map_err(unavailable)?;
+        let labels: Vec<_> = url.host_str().unwrap_or_default().split('.').collect();
+        let ("http", [job, project, DOMAIN]) = (url.scheme(), &labels[..]) else {
+            return Ok((url, of.backend.exposed.rules.calls_loopback()));
+        };
+        let (known, random) =
+            (of.client.shared.services.read(), of.client.shared.rules.clock.random());
+        let address = known.service(project, job).and_then(|service| {
+            let replica =
+                service.replicas.get((random as usize).checked_rem(service.replicas.len())?)?;
+            let (_, port, host) = replica
+                .ports
+                .iter()
+                .find(|(_, port, _)| url.port().is_none_or(|wanted| wanted == *port))?;
+            Some(SocketAddr::new(
+                *known.addresses(host.as_ref().unwrap_or(&replica.host)).first()?,
+                *port,
+            ))
+        });
+        let address = address.ok_or_else(|| {
+            unavailable(format!("no ready replica of {project}/{job} publishes the port"))
+        })?;
+        url.set_ip_host(address.ip())
+            .and_then(|()| url.set_port(Some(address.port())))
+            .map_err(|()| unavailable("not a valid URL"))?;
+        Ok((url, true))
+    }
+}

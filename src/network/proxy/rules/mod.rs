@@ -1,0 +1,68 @@
+//! The rules of routes: who may send what, and what is changed on the way. A route without rules
+//! never gets here. Start at `apply`.
+
+mod apply;
+mod basic_auth;
+mod compress;
+mod forward_auth;
+mod log_entry;
+mod password;
+mod rate_limit;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+pub(super) use self::apply::HttpRules;
+use self::rate_limit::RateLimiter;
+use super::backend::Backend;
+use super::error::ForwardError;
+use super::{Shared, workers};
+use crate::access_log::AccessLog;
+use crate::clock::SharedClock;
+use crate::env::Env;
+use crate::env::egress::{EgressClient, EgressRoute, EgressRules, Loopback};
+use crate::model::proxy::Config;
+
+/// What the rules of all routes share.
+#[derive(Debug)]
+pub(super) struct RuleState {
+    pub(super) access_log: AccessLog,
+    clock: SharedClock,
+    rates: RateLimiter,
+    /// Passwords are verified on at most half of the cores.
+    hashing: Arc<Semaphore>,
+    /// For `auth.forward`: without and with loopback addresses.
+    auth_clients: [EgressClient; 2],
+}
+
+impl RuleState {
+    pub(super) fn new(config: &Config, env: &Env) -> Self {
+        let client = |loopback| {
+            EgressClient::new(&env.egress, EgressRules::new(EgressRoute::Restricted(loopback)))
+        };
+        Self {
+            access_log: AccessLog::new(&config.data_dir),
+            clock: env.clock.clone(),
+            rates: RateLimiter::default(),
+            hashing: Semaphore::new(workers::count().div_ceil(2)).into(),
+            auth_clients: [Loopback::Refused, Loopback::Allowed].map(client),
+        }
+    }
+}
+
+pub(super) fn is_allowed(backend: &Backend, from: IpAddr) -> bool {
+    let allow = &backend.exposed.rules.allow;
+    allow.is_empty() || allow.iter().any(|range| range.contains(from))
+}
+
+/// Applies `allow` and `rate_limit` to a request, a connection or a UDP flow.
+pub(super) fn admit(shared: &Shared, backend: &Backend, from: IpAddr) -> Result<(), ForwardError> {
+    if !is_allowed(backend, from) {
+        return Err(ForwardError::NotAllowed(from));
+    }
+    let Some(rate) = backend.exposed.rules.rate_limit else { return Ok(()) };
+    let taken = shared.rules.rates.take(backend.id, from, rate, shared.started.elapsed());
+    taken.map_err(|wait| ForwardError::RateLimited { rate, retry_seconds: wait.as_secs() + 1 })
+}
