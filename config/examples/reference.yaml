@@ -224,16 +224,30 @@ expose:                        # how ports are reached through orch proxy; the k
     path: /cart                # what the path begins with, in whole segments; or a list [/]
     # port: 5432               # a port of its own on all proxies, or auto: one from 10000 to 19999
                                # [auto for TCP, none for HTTP]
-    # mode: http               # or tcp [http with host or path]
+    # mode: http               # tcp, udp, or tls: by name, still encrypted [http with host or path]
     balance: round-robin       # least-requests: the replica with the fewest at the moment; source:
                                # always the same one for an address [round-robin]
     sticky: false              # true keeps a client at its replica, by a cookie [false]
     redirect_to_https: false   # true answers requests without TLS with a redirect [false]
-    priority: 0                # services with a higher one come first, then longer paths [0]
+    priority: 0                # of the project's routes that match, the highest wins [0]
     # group: external          # only proxies with this --proxy-group; or a list [those without one]
     # share: shop              # jobs of the project with the same name here share host, path and port
     timeout: 1m                # how long a replica may take until its response begins [1m]
     max_requests: 10000        # at a time on each proxy, which refuses more [10000]
+    # strip_prefix: true       # replicas get /7 for /cart/7 [false]
+    # upstream: https          # what replicas speak; or h2c [http]
+    # insecure: true           # any certificate; or ca: PEM text, with server_name [the first host]
+    # proxy_protocol: v2       # or v1: connections to replicas begin with a PROXY header
+    # headers: { request: { X-Env: prod }, response: { Server: "" } }   # "" removes a header
+    # allow: [10.0.0.0/8]      # addresses that may connect [all]
+    # auth: { basic: { secret: admins, realm: Shop } }   # an htpasswd file; or users: [USER:HASH]
+    # auth: { forward: "http://sso.default.orch/verify", headers: [X-User] }
+    # rate_limit: 100/s        # for each client address; or /m, /h
+    # max_body: 10Mi           # of a request [any]
+    # compress: true           # text, with gzip [false]
+    # redirect_from: [www.shop.example.org]
+    # access_log: true         # for orch logs --proxy [false]
+    # acme: false              # orders no certificate for its host names [true]
 
 # --- workflows --------------------------------------------------------------------------------
 ---

@@ -43,6 +43,9 @@ pub enum SettingsError {
          or 0 for none"
     )]
     ProxyPorts(u16),
+    /// Any client could state its own address.
+    #[error("--proxy-protocol needs the addresses of the balancer in front; add --trusted-proxy")]
+    ProxyProtocol,
     /// The join token was given twice.
     #[error("--token and --token-file can't be used together; leave out one of them")]
     TwoTokens,

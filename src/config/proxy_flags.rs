@@ -10,8 +10,10 @@ use super::log_flags::LogFlags;
 use super::secure_flags::JoinFlags;
 use crate::auth;
 use crate::model::address::AddressRange;
+use crate::model::expose::HostPattern;
 use crate::model::name::{GroupName, NodeName};
-use crate::model::proxy::Config;
+use crate::model::proxy::{Config, ProxyTimeouts};
+use crate::model::time::Millis;
 
 /// `orch proxy`.
 #[derive(Debug, Clone, Args)]
@@ -68,6 +70,40 @@ pub struct BalancerFlags {
     /// Address or range of other proxies in front, whose X-Forwarded headers are believed; repeat for more
     #[arg(long, env = "ORCH_TRUSTED_PROXY", value_name = "IP/BITS", value_delimiter = ',')]
     pub trusted_proxy: Vec<AddressRange>,
+    /// Expect the PROXY protocol (v1 or v2) on connections from a --trusted-proxy
+    #[arg(long, env = "ORCH_PROXY_PROTOCOL", num_args = 0..=1, default_missing_value = "true",
+          default_value = "false", require_equals = true, value_name = "BOOL")]
+    pub proxy_protocol: bool,
+    /// Give the certificate of this name to clients that send no name, or an unknown one
+    #[arg(long, env = "ORCH_PROXY_DEFAULT_CERTIFICATE", value_name = "HOST")]
+    pub proxy_default_certificate: Option<HostPattern>,
+    /// Log the requests of all routes, not only of those with access_log: true
+    #[arg(long, env = "ORCH_PROXY_ACCESS_LOG", num_args = 0..=1, default_missing_value = "true",
+          default_value = "false", require_equals = true, value_name = "BOOL")]
+    pub proxy_access_log: bool,
+    /// Close a client's connection after this long without a request; keep it above the idle timeout of
+    /// a balancer in front
+    #[arg(long, env = "ORCH_PROXY_IDLE_TIMEOUT", value_name = "TIME", default_value = "75s",
+          value_parser = timeout)]
+    pub proxy_idle_timeout: Millis,
+    /// Fail a request whose client stops sending or reading for this long
+    #[arg(long, env = "ORCH_PROXY_CLIENT_TIMEOUT", value_name = "TIME", default_value = "60s",
+          value_parser = timeout)]
+    pub proxy_client_timeout: Millis,
+    /// Try the next replica if one accepts no connection in this time
+    #[arg(long, env = "ORCH_PROXY_CONNECT_TIMEOUT", value_name = "TIME", default_value = "2s",
+          value_parser = timeout)]
+    pub proxy_connect_timeout: Millis,
+    /// How long requests in flight may continue when the proxy stops
+    #[arg(long, env = "ORCH_PROXY_DRAIN_TIMEOUT", value_name = "TIME", default_value = "20s",
+          value_parser = timeout)]
+    pub proxy_drain_timeout: Millis,
+}
+
+fn timeout(text: &str) -> Result<Millis, String> {
+    let time = text.parse::<Millis>().map_err(|error| error.to_string())?;
+    let is_valid = (Millis(100)..=Millis::from_secs(24 * 60 * 60)).contains(&time);
+    if is_valid { Ok(time) } else { Err("must be 100ms to 24h".to_owned()) }
 }
 
 /// A proxy in the process of an agent or server.
@@ -88,6 +124,9 @@ impl BalancerFlags {
         if self.proxy_http_port == self.proxy_https_port && self.proxy_http_port > 0 {
             return Err(SettingsError::ProxyPorts(self.proxy_http_port));
         }
+        if self.proxy_protocol && self.trusted_proxy.is_empty() {
+            return Err(SettingsError::ProxyProtocol);
+        }
         Ok(Config {
             name,
             data_dir,
@@ -96,6 +135,15 @@ impl BalancerFlags {
             https_port: self.proxy_https_port,
             groups: self.proxy_group.clone(),
             trusted: self.trusted_proxy.clone(),
+            proxy_protocol: self.proxy_protocol,
+            default_certificate: self.proxy_default_certificate.clone(),
+            access_log: self.proxy_access_log,
+            timeouts: ProxyTimeouts {
+                idle: self.proxy_idle_timeout.as_duration(),
+                client: self.proxy_client_timeout.as_duration(),
+                connect: self.proxy_connect_timeout.as_duration(),
+                drain: self.proxy_drain_timeout.as_duration(),
+            },
         })
     }
 }

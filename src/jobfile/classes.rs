@@ -119,7 +119,14 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("update", "strategy max_parallel min_healthy order deadline canary promote traffic keep_old \
                 auto_revert max_unavailable max_surge", Harmless),
     ("expose", "mode balance sticky redirect_to_https priority group timeout max_requests", Harmless),
-    ("expose", "host path", OWNER),
+    ("expose", "strip_prefix upstream ca insecure server_name proxy_protocol headers allow auth \
+                rate_limit max_body compress access_log acme", Harmless),
+    ("expose.headers", "request response", Harmless),
+    ("expose.auth", "basic headers", Harmless),
+    ("expose.auth", "forward", Needs(HostNetwork, "at a loopback address")),
+    ("expose.auth.basic", "users realm", Harmless),
+    ("expose.auth.basic", "secret", SECRETS),
+    ("expose", "host path redirect_from", OWNER),
     ("expose", "port", FIRST),
     ("expose", "share", Bounded("jobs of the project")),
     ("steps", "needs when run max_parallel retry timeout heartbeat outputs artifacts concurrency \
@@ -186,6 +193,11 @@ mod tests {
             ("volumes.source", "volumes: [{ type: bind, source: /srv, target: /srv }]"),
             ("fetch.url", "fetch: ['file:///srv/a']"),
             ("task.image", "command: ls"),
+            (
+                "expose.auth.forward",
+                "replicas: 1\nports: { a: 80 }\n\
+                 expose: { a: { host: a, auth: { forward: 'http://localhost' } } }",
+            ),
             ("task.privileged", "privileged: true"),
             ("task.devices", "devices: [/dev/fuse]"),
             ("task.pid", "pid: host"),

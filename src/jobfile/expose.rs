@@ -1,5 +1,7 @@
 //! Reads `expose`: how ports are reached through proxies.
 
+mod rules;
+
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
@@ -14,8 +16,6 @@ use crate::tree::Value;
 
 const EXPECTED: &str = "a map from a port's name to how it is reached, for example \
                       { http: { host: shop.example.org } }";
-/// Keys that only mean something for HTTP.
-const HTTP_ONLY: [&str; 6] = ["host", "path", "sticky", "redirect_to_https", "priority", "timeout"];
 
 /// Reads the exposed ports of a job with these tasks.
 pub(super) fn read(
@@ -31,12 +31,10 @@ pub(super) fn read(
     }
     let ports: Vec<_> = tasks.iter().flat_map(|task| &task.ports).collect();
     let mut taken: BTreeMap<RouteKey, String> = BTreeMap::new();
+    let mut modes = BTreeMap::new();
     for (name, at, item) in fields.each() {
         let port = ports.iter().find(|port| port.name.as_str() == name);
         let problem = match port {
-            Some(port) if port.protocol == Protocol::Udp => {
-                Some("is a UDP port, and proxies pass on TCP; clients find it by DNS".to_owned())
-            }
             Some(_) => None,
             None => {
                 let known: Vec<_> = ports.iter().map(|port| port.name.as_str()).collect();
@@ -51,7 +49,21 @@ pub(super) fn read(
         if let Some(problem) = &problem {
             report.add(at, &item.path, problem);
         }
-        let exposed = read_exposed_port(&item, report);
+        let exposed = read_exposed_port(
+            &item,
+            port.is_some_and(|port| port.protocol == Protocol::Udp),
+            report,
+        );
+        for (host, mode) in
+            exposed.iter().flat_map(|one| one.all_hosts().map(|host| (host, one.mode)))
+        {
+            if modes.insert(host.clone(), mode).is_some_and(|other| other != mode) {
+                item.invalid(
+                    report,
+                    format!("mode: tls needs {host} for itself; use another host"),
+                );
+            }
+        }
         for place in exposed.iter().flat_map(ExposeSpec::route_keys) {
             if let Some(other) = taken.insert(place.clone(), item.path.clone()) {
                 let message =
@@ -66,26 +78,56 @@ pub(super) fn read(
     found
 }
 
-fn read_exposed_port(item: &Item<'_>, report: &mut Diagnostics) -> Option<ExposeSpec> {
+/// Whether a key has an effect in a mode.
+fn applies(key: &str, mode: Mode) -> bool {
+    match key {
+        "mode" | "port" | "balance" | "group" | "share" | "max_requests" | "allow"
+        | "rate_limit" => true,
+        "proxy_protocol" => mode != Mode::Udp,
+        "host" => matches!(mode, Mode::Http | Mode::Tls),
+        "timeout" => matches!(mode, Mode::Http | Mode::Udp),
+        _ => mode == Mode::Http,
+    }
+}
+
+fn read_exposed_port(
+    item: &Item<'_>,
+    is_udp: bool,
+    report: &mut Diagnostics,
+) -> Option<ExposeSpec> {
     let wanted = "a map of host and path for HTTP, or of port for TCP";
     let fields = item.fields(report, wanted)?;
-    fields.check_keys(report, keys::EXPOSE, &[]);
+    fields.check_keys(report, keys::expose::EXPOSE, &[]);
     let by_name = fields.get("host").is_some() || fields.get("path").is_some();
     let said = fields.get("mode").and_then(|item| read_enum(&item, Mode::NAMES, report));
-    let mode = said.unwrap_or(if by_name { Mode::Http } else { Mode::Tcp });
-    if mode == Mode::Tcp {
-        for item in HTTP_ONLY.iter().filter_map(|key| fields.get(key)) {
-            item.invalid(report, "applies to HTTP only; set mode: http, or remove it");
+    let usual = if by_name { Mode::Http } else { Mode::Tcp };
+    let mode = said.unwrap_or(if is_udp { Mode::Udp } else { usual });
+    if let Some(item) = fields.get("mode").filter(|_| is_udp != (mode == Mode::Udp)) {
+        item.invalid(
+            report,
+            "does not fit the port; use udp for a UDP port such as 53/udp, and only there",
+        );
+    }
+    let foreign = keys::expose::EXPOSE.iter().filter(|key| !applies(key.name, mode));
+    for item in foreign.filter_map(|key| fields.get(key.name)) {
+        match mode {
+            Mode::Tcp => item.invalid(report, "applies to HTTP only; set mode: http, or remove it"),
+            _ => {
+                item.invalid(report, format!("does not apply to mode {}; remove it", mode.as_str()))
+            }
         }
     }
     let mut exposed = ExposeSpec::new(mode);
     exposed.hosts = texts(&fields, "host", "a host name, for example shop.example.org", report);
+    if mode == Mode::Tls && exposed.hosts.is_empty() {
+        fields.missing(report, "host", "mode: tls routes by the name that clients send");
+    }
     exposed.paths = texts(&fields, "path", "a path, for example /cart", report);
     exposed.groups = texts(&fields, "group", "the name of a group of proxies", report);
     exposed.share = fields.get("share").and_then(|item| item.parsed(report, "a name"));
     exposed.port = match fields.get("port") {
-        Some(item) => port(&item, report),
-        None => Some(ServicePort::Chosen(0)).filter(|_| mode == Mode::Tcp),
+        Some(item) => port(&item, mode, report),
+        None => Some(ServicePort::Chosen(0)).filter(|_| matches!(mode, Mode::Tcp | Mode::Udp)),
     };
     if let Some(balance) = fields.get("balance") {
         exposed.balance = read_enum(&balance, Balance::NAMES, report).unwrap_or_default();
@@ -113,6 +155,7 @@ fn read_exposed_port(item: &Item<'_>, report: &mut Diagnostics) -> Option<Expose
     {
         exposed.max_requests = max;
     }
+    exposed.rules = rules::read(&fields, &exposed, report);
     Some(exposed)
 }
 
@@ -139,7 +182,7 @@ fn texts<T: FromStr<Err: std::fmt::Display>>(
     items.iter().filter_map(|item| item.parsed(report, wanted)).collect()
 }
 
-fn port(item: &Item<'_>, report: &mut Diagnostics) -> Option<ServicePort> {
+fn port(item: &Item<'_>, mode: Mode, report: &mut Diagnostics) -> Option<ServicePort> {
     if matches!(&item.node.value, Value::Text(text) if text == "auto") {
         return Some(ServicePort::Chosen(0));
     }
@@ -151,9 +194,10 @@ fn port(item: &Item<'_>, report: &mut Diagnostics) -> Option<ServicePort> {
         return None;
     }
     let number = item.number(report, 1..=65_535).and_then(|port| u16::try_from(port).ok())?;
-    if HOST_ROUTED_PORTS.contains(&number) {
+    if mode != Mode::Udp && HOST_ROUTED_PORTS.contains(&number) {
         let message = format!(
-            "port {number} of the proxies is for all services that have a host name; set host instead"
+            "port {number} of the proxies is for all services that have a host name; set host instead, \
+             with mode: tls if replicas end TLS themselves"
         );
         item.invalid(report, message);
         return None;

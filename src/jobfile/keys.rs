@@ -1,5 +1,7 @@
 //! The valid keys of a job file. Those of simple options come from `options`.
 
+pub(super) mod expose;
+
 use std::sync::LazyLock;
 
 use crate::options;
@@ -644,53 +646,6 @@ pub(super) const UPDATE: &[Key] = &[
     key("auto_revert", "revert a failed deployment to the last healthy version [default: true]"),
 ];
 
-/// Keys of a port in `expose`.
-pub(super) const EXPOSE: &[Key] = &[
-    key(
-        "host",
-        "HTTP: a host name, or a list; *.example.org for any name before the first dot [default: any]",
-    ),
-    key(
-        "path",
-        "HTTP: what the path begins with, in whole segments, or a list; /cart* is for /carts too \
-         [default: /]",
-    ),
-    key(
-        "port",
-        "a port of its own on all proxies, or auto: one from 10000 to 19999 [default: auto for TCP, \
-         none for HTTP]",
-    ),
-    key("mode", "http or tcp [default: http with host or path]"),
-    key(
-        "balance",
-        "round-robin; least-requests: the replica with the fewest at the moment; source: always the \
-         same for an address [default: round-robin]",
-    ),
-    key("sticky", "HTTP: true keeps a client at its replica, by a cookie [default: false]"),
-    key(
-        "redirect_to_https",
-        "HTTP: true answers requests without TLS with a redirect [default: false]",
-    ),
-    key(
-        "priority",
-        "HTTP: services with a higher one come first, whatever their path; then longer paths [default: 0]",
-    ),
-    key(
-        "group",
-        "only proxies of this group (--proxy-group), or a list [default: those without one]",
-    ),
-    key(
-        "share",
-        "a name: jobs of the project with the same one may have the same host, path and port, and \
-         their replicas share the traffic",
-    ),
-    key("timeout", "HTTP: how long a replica may take until its response begins [default: 1m]"),
-    key(
-        "max_requests",
-        "requests or connections at a time on each proxy, which refuses more [default: 10000]",
-    ),
-];
-
 /// All keys of a job file, by section, for documentation and completion.
 pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
     vec![
@@ -728,7 +683,10 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("reschedule", RESCHEDULE),
         ("disconnect", DISCONNECT),
         ("update", UPDATE),
-        ("expose", EXPOSE),
+        ("expose", expose::EXPOSE),
+        ("expose.headers", expose::HEADERS),
+        ("expose.auth", expose::AUTH),
+        ("expose.auth.basic", expose::BASIC),
         ("steps", STEP),
         ("steps.retry", RETRY),
         ("steps.concurrency", CONCURRENCY),

@@ -2,6 +2,7 @@
 //!
 //! Defaults are left out. Amounts and durations are exact.
 
+mod expose;
 mod schedule;
 mod workflow;
 
@@ -9,9 +10,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
+use self::expose::expose;
 use crate::model::configuration::{OnChange, Template, TemplateSource};
 use crate::model::dependency::{Dependency, DependencyCondition};
-use crate::model::expose::{Balance, ExposeSpec, Mode, ServicePort};
 use crate::model::health::ImageCheck;
 use crate::model::job::{
     CheckPort, ConfigFile, CountOrPercent, DisconnectPolicy, HealthCheck, JobKind, JobSpec,
@@ -646,38 +647,6 @@ fn update(spec: &JobSpec) -> Value {
     }
     if policy.auto_revert != usual.auto_revert {
         put(&mut map, "auto_revert", json!(policy.auto_revert));
-    }
-    Value::Object(map)
-}
-
-fn expose(exposed: &ExposeSpec) -> Value {
-    let mut map = Map::new();
-    let is_named = !exposed.hosts.is_empty() || !exposed.paths.is_empty();
-    put_unless_empty(&mut map, "host", one_or_list(&exposed.hosts));
-    put_unless_empty(&mut map, "path", one_or_list(&exposed.paths));
-    match exposed.port {
-        Some(ServicePort::Fixed(port)) => put(&mut map, "port", json!(port)),
-        Some(ServicePort::Chosen(_)) => put(&mut map, "port", json!("auto")),
-        None => {}
-    }
-    if exposed.mode == Mode::Http && !is_named {
-        put(&mut map, "mode", json!(exposed.mode.as_str()));
-    }
-    if exposed.balance != Balance::default() {
-        put(&mut map, "balance", json!(exposed.balance.as_str()));
-    }
-    put_unless_empty(&mut map, "sticky", json!(exposed.sticky));
-    put_unless_empty(&mut map, "redirect_to_https", json!(exposed.redirect_to_https));
-    if exposed.priority > 0 {
-        put(&mut map, "priority", json!(exposed.priority));
-    }
-    put_unless_empty(&mut map, "group", one_or_list(&exposed.groups));
-    put_unless_empty(&mut map, "share", json!(exposed.share));
-    if exposed.timeout != ExposeSpec::timeout_default() {
-        put(&mut map, "timeout", duration(exposed.timeout));
-    }
-    if exposed.max_requests != ExposeSpec::max_requests_default() {
-        put(&mut map, "max_requests", json!(exposed.max_requests));
     }
     Value::Object(map)
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{UnknownValueError, words};
 use super::name::GroupName;
+use super::route_rules::RouteRules;
 use super::time::Millis;
 use crate::limits::{EXPOSED_PATH_BYTES_MAX, HOST_NAME_BYTES_MAX, SERVICE_PORTS};
 
@@ -61,6 +62,8 @@ pub struct ExposeSpec {
     /// number wins. Set by Marathon's API, which never refuses an app for its labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<u64>,
+    #[serde(default, skip_serializing_if = "RouteRules::is_empty")]
+    pub rules: RouteRules,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -95,13 +98,43 @@ impl ExposeSpec {
             confined: false,
             share: None,
             standby: None,
+            rules: RouteRules::default(),
         }
     }
 
     /// Whether it is routed by host name or path, on ports 80 and 443.
     pub fn is_routed_by_name(&self) -> bool {
-        self.mode == Mode::Http
+        matches!(self.mode, Mode::Http | Mode::Tls)
             && (!self.hosts.is_empty() || !self.paths.is_empty() || self.port.is_none())
+    }
+
+    /// The host names that it claims: its own, and those that redirect to it.
+    pub fn all_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.hosts.iter().chain(&self.rules.redirect_from)
+    }
+
+    /// The host names for which certificates are ordered.
+    pub fn acme_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.all_hosts().filter(|_| self.mode == Mode::Http && !self.rules.without_acme)
+    }
+
+    pub fn needs_format_3(&self) -> bool {
+        self.share.is_some()
+            || self.standby.is_some()
+            || self.needs_new_proxy()
+            || !self.rules.is_empty()
+    }
+
+    /// Whether proxies of release 0.2.0 must not serve it: they don't know its mode, or would admit
+    /// every client.
+    pub fn needs_new_proxy(&self) -> bool {
+        matches!(self.mode, Mode::Tls | Mode::Udp) || self.rules.restricts_access()
+    }
+
+    /// The route of its service port, once that has a number.
+    pub fn port_key(&self) -> Option<RouteKey> {
+        let port = self.port?.number()?;
+        Some(if self.mode == Mode::Udp { RouteKey::UdpPort(port) } else { RouteKey::Port(port) })
     }
 
     /// Whether a proxy of these groups serves it; without groups, it serves all.
@@ -112,11 +145,13 @@ impl ExposeSpec {
     /// Whether a route is among its [routes](Self::route_keys).
     pub fn has_route(&self, place: &RouteKey) -> bool {
         match place {
-            RouteKey::Port(port) => self.port.and_then(ServicePort::number) == Some(*port),
+            RouteKey::Port(_) | RouteKey::UdpPort(_) => self.port_key().as_ref() == Some(place),
             RouteKey::Name { host, path } => {
                 let is_whole = self.paths.is_empty() && *path == PathPrefix::default();
                 self.is_routed_by_name()
-                    && host.as_ref().map_or(self.hosts.is_empty(), |host| self.hosts.contains(host))
+                    && host.as_ref().map_or(self.hosts.is_empty(), |host| {
+                        self.all_hosts().any(|own| own == host)
+                    })
                     && (is_whole || self.paths.contains(path))
             }
         }
@@ -124,10 +159,10 @@ impl ExposeSpec {
 
     /// The routes that it claims on proxies, which no other service can have.
     pub fn route_keys(&self) -> impl Iterator<Item = RouteKey> {
-        let port = self.port.and_then(ServicePort::number).map(RouteKey::Port);
+        let port = self.port_key();
         let (mut hosts, mut paths) = (Vec::new(), Vec::new());
         if self.is_routed_by_name() {
-            hosts.extend(self.hosts.iter().cloned().map(Some));
+            hosts.extend(self.all_hosts().cloned().map(Some));
             paths.extend(self.paths.iter().cloned());
             if hosts.is_empty() {
                 hosts.push(None);
@@ -156,12 +191,14 @@ pub enum RouteKey {
         /// The path prefix.
         path: PathPrefix,
     },
+    UdpPort(u16),
 }
 
 impl fmt::Display for RouteKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Port(port) => write!(f, "port {port}"),
+            Self::UdpPort(port) => write!(f, "port {port}/udp"),
             Self::Name { host: Some(host), path } => write!(f, "{host}{path}"),
             Self::Name { host: None, path } => write!(f, "path {path} of any host"),
         }
@@ -177,6 +214,10 @@ words! {
         Tcp = "tcp",
         /// Requests.
         Http = "http",
+        /// TLS connections to port 443, by their server name and still encrypted.
+        Tls = "tls",
+        /// Datagrams.
+        Udp = "udp",
     }
 }
 

@@ -185,7 +185,9 @@ impl JobSpec {
             let (order, max_parallel) = (Some(self.order()), self.max_parallel(replicas));
             self.update = UpdatePolicy { order, max_parallel, limits: None, ..self.update.clone() };
         }
-        self.expose.values_mut().for_each(|exposed| exposed.share = None);
+        for exposed in self.expose.values_mut() {
+            (exposed.share, exposed.rules) = Default::default();
+        }
         for task in &mut self.tasks {
             for check in task.healthcheck.iter_mut().chain(&mut task.options.healthchecks) {
                 check.unhealthy_after = None;
@@ -224,7 +226,7 @@ impl JobSpec {
             || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_3)
             || self.all_tasks().any(TaskSpec::is_process_with_volumes)
             || self.update.limits.is_some()
-            || self.expose.values().any(|one| one.share.is_some() || one.standby.is_some())
+            || self.expose.values().any(ExposeSpec::needs_format_3)
             || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
             || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())
     }
@@ -318,10 +320,18 @@ impl JobSpec {
         self.all_tasks().any(|task| !task.options.templates.is_empty())
     }
 
-    /// The secrets that its tasks and its webhook use, with duplicates.
+    /// The secrets that its tasks, its webhook and its routes use, with duplicates.
     pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
         let webhook = self.on_failure().and_then(|notice| notice.secret.as_ref());
-        self.all_tasks().flat_map(|task| task.options.secrets.names()).chain(webhook)
+        self.all_tasks()
+            .flat_map(|task| task.options.secrets.names())
+            .chain(webhook)
+            .chain(self.password_secrets())
+    }
+
+    /// The secrets with the passwords for its routes.
+    pub fn password_secrets(&self) -> impl Iterator<Item = &SecretName> {
+        self.expose.values().filter_map(|exposed| exposed.rules.password_secret())
     }
 
     /// The most disruptive effect on its running replicas when a secret changes.

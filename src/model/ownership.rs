@@ -217,7 +217,7 @@ pub fn names(spec: &JobSpec, isolated: bool) -> BTreeMap<ClusterName, bool> {
     let mut names = BTreeMap::new();
     let mut add = |name, external| *names.entry(name).or_default() |= external;
     for exposed in spec.expose.values().filter(|exposed| exposed.is_routed_by_name()) {
-        for host in &exposed.hosts {
+        for host in exposed.all_hosts() {
             add(ClusterName::new(NameKind::Host, host.as_str()), false);
         }
         if exposed.hosts.is_empty() {

@@ -78,6 +78,8 @@ pub enum Privilege {
     CpuWeight(u64),
     /// Asks for GPUs by this environment variable.
     GpuVariable(String),
+    /// Has proxies call their own loopback address.
+    LocalAuth,
 }
 
 impl Privilege {
@@ -88,7 +90,7 @@ impl Privilege {
             Self::Process | Self::Privileged | Self::Device(_) | Self::HostAccess { .. } => {
                 Verb::Privileged
             }
-            Self::HostNetwork | Self::LocalWebhook => Verb::HostNetwork,
+            Self::HostNetwork | Self::LocalWebhook | Self::LocalAuth => Verb::HostNetwork,
             Self::Existing(name) if name.is_reserved_by_engine() && name.text == "host" => {
                 Verb::HostNetwork
             }
@@ -136,6 +138,7 @@ impl fmt::Display for Privilege {
             Self::Realtime => f.write_str("may use real-time priorities (ulimits.rtprio)"),
             Self::NewPrivileges => f.write_str("turns off no-new-privileges (security_opt)"),
             Self::LocalWebhook => f.write_str("has a webhook on the loopback address of a server"),
+            Self::LocalAuth => f.write_str("has auth.forward on the loopback address of proxies"),
             Self::MemoryLimit(UNLIMITED) => {
                 f.write_str("has no memory limit in a project with a maximum")
             }
@@ -213,6 +216,9 @@ pub fn shared_privileges(job: &JobSpec, bounds: ProjectBounds<'_>) -> Vec<Privil
     powers.extend(
         job.on_failure().filter(|notice| notice.is_local()).map(|_| Privilege::LocalWebhook),
     );
+    if job.expose.values().any(|exposed| exposed.rules.calls_loopback()) {
+        powers.push(Privilege::LocalAuth);
+    }
     powers
 }
 

@@ -2,10 +2,12 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::address::AddressRange;
+use super::expose::HostPattern;
 use super::name::{GroupName, NodeName};
 use super::time::Timestamp;
 
@@ -26,6 +28,49 @@ pub struct Config {
     pub groups: Vec<GroupName>,
     /// Proxies in front of it that are trusted to report the client's address.
     pub trusted: Vec<AddressRange>,
+    /// Whether their connections begin with a header of the PROXY protocol.
+    pub proxy_protocol: bool,
+    /// The name whose certificate clients get if they send none, or an unknown one.
+    pub default_certificate: Option<HostPattern>,
+    /// Whether requests are logged on all routes.
+    pub access_log: bool,
+    pub timeouts: ProxyTimeouts,
+}
+
+impl Config {
+    /// With default settings, on these ports for HTTP and HTTPS.
+    pub fn new(name: NodeName, data_dir: PathBuf, address: IpAddr, ports: [u16; 2]) -> Self {
+        let [idle, client, connect, drain] = [75, 60, 2, 20].map(Duration::from_secs);
+        Self {
+            name,
+            data_dir,
+            address: Some(address),
+            http_port: ports[0],
+            https_port: ports[1],
+            groups: Vec::new(),
+            trusted: Vec::new(),
+            proxy_protocol: false,
+            default_certificate: None,
+            access_log: false,
+            timeouts: ProxyTimeouts { idle, client, connect, drain },
+        }
+    }
+
+    pub fn trusts(&self, address: IpAddr) -> bool {
+        self.trusted.iter().any(|range| range.contains(address))
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct ProxyTimeouts {
+    /// Until the head of a client's next request is complete.
+    pub idle: Duration,
+    /// For a client that stops sending a body or reading a response.
+    pub client: Duration,
+    /// For connecting to a replica.
+    pub connect: Duration,
+    /// For open connections when the proxy stops.
+    pub drain: Duration,
 }
 
 /// The status that a proxy reports to all servers.

@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::{ApplyContext, Job, Rejected, RejectedCode, State, cost};
 use crate::limits::{EXPOSED_ROUTES_MAX, SERVICE_PORTS};
-use crate::model::expose::{ExposeSpec, RouteKey, ServicePort};
+use crate::model::expose::{ExposeSpec, Mode, PathPrefix, RouteKey, ServicePort};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, PortName};
 
@@ -31,7 +31,7 @@ fn exposed(job: &Job) -> impl Iterator<Item = &ExposeSpec> {
 /// The number of combinations of a host name and a path that a job exposes.
 pub(super) fn route_count(spec: &JobSpec) -> usize {
     let named = spec.expose.values().filter(|exposed| exposed.is_routed_by_name());
-    named.map(|exposed| exposed.hosts.len().max(1) * exposed.paths.len().max(1)).sum()
+    named.map(|exposed| exposed.all_hosts().count().max(1) * exposed.paths.len().max(1)).sum()
 }
 
 impl State {
@@ -105,7 +105,9 @@ impl State {
     ) -> Option<u16> {
         let is_free = |port: &u16| {
             !own.contains(port)
-                && self.route_owner(&RouteKey::Port(*port)).is_none_or(|owner| owner == id)
+                && [RouteKey::Port(*port), RouteKey::UdpPort(*port)]
+                    .iter()
+                    .all(|key| self.route_owner(key).is_none_or(|owner| owner == id))
         };
         let versions = self.job(id).into_iter().flat_map(|job| job.versions.iter().rev());
         let mut had = versions.filter_map(|known| match known.spec.expose.get(name)?.port? {
@@ -121,11 +123,45 @@ impl State {
             self.route_owners.range(RouteKey::Port(*SERVICE_PORTS.start())..).peekable();
         SERVICE_PORTS.filter(move |port| {
             taken.next_if(|(place, _)| **place == RouteKey::Port(*port)).is_none()
+                && !self.route_owners.contains_key(&RouteKey::UdpPort(*port))
         })
     }
 }
 
 impl ApplyContext<'_> {
+    /// Refuses HTTP routes and TLS passthrough on one host name: proxies could not see the paths.
+    fn check_passthrough(&self, id: &JobId, wanted: &ExposeSpec) -> Result<(), Rejected> {
+        let is_passthrough = wanted.mode == Mode::Tls;
+        for host in wanted.all_hosts().filter(|_| self.state.is_bounded()) {
+            // The first path of a host, and the only one of passthrough.
+            let root = RouteKey::Name { host: Some(host.clone()), path: PathPrefix::default() };
+            let routes = self.state.route_owners.range(root..).take(if is_passthrough {
+                usize::MAX
+            } else {
+                1
+            });
+            let routes = routes.take_while(
+                |(key, _)| matches!(key, RouteKey::Name { host: Some(name), .. } if name == host),
+            );
+            for (key, owners) in routes {
+                self.work.add(cost::ROW);
+                let Some(other) = owners.iter().find(|other| *other != id) else { continue };
+                let mut theirs =
+                    self.state.jobs.get(other).into_iter().flat_map(|job| exposed(job));
+                if theirs.any(|theirs| {
+                    (theirs.mode == Mode::Tls) != is_passthrough && theirs.has_route(key)
+                }) {
+                    let message = format!(
+                        "job {other} is exposed as {key}, and mode: tls needs a host name of its own; \
+                         choose another host for {id}, or stop {other} first"
+                    );
+                    return Err(Rejected::new(RejectedCode::Conflict, message));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// The job with its service ports.
     ///
     /// # Errors
@@ -141,10 +177,11 @@ impl ApplyContext<'_> {
             self.state.route_owners.get(place).into_iter().flatten().find(|owner| **owner != id)
         };
         for exposed in spec.expose.values().filter(|exposed| exposed.standby.is_none()) {
+            self.check_passthrough(&id, exposed)?;
             let chosen = matches!(exposed.port, Some(ServicePort::Chosen(_)));
-            let wanted = exposed
-                .route_keys()
-                .filter(|place| !(chosen && matches!(place, RouteKey::Port(_))));
+            let wanted = exposed.route_keys().filter(|place| {
+                !(chosen && matches!(place, RouteKey::Port(_) | RouteKey::UdpPort(_)))
+            });
             for place in wanted {
                 let Some(other) = self.state.jobs_ahead(&id, exposed, &place).next() else {
                     continue;
@@ -157,7 +194,9 @@ impl ApplyContext<'_> {
             }
         }
         let is_open = |exposed: &ExposeSpec| match exposed.port {
-            Some(ServicePort::Chosen(port)) => port == 0 || other(&RouteKey::Port(port)).is_some(),
+            Some(ServicePort::Chosen(_)) => {
+                exposed.port_key().is_none_or(|key| other(&key).is_some())
+            }
             _ => false,
         };
         if !spec.expose.values().any(is_open) {

@@ -29,7 +29,12 @@ fn what_proxies_cannot_do_is_named_with_its_place() {
     for (expose, message) in [
         ("[80]", "expose: is a list; use a map from a port's name"),
         ("{ web: { port: 1 } }", "expose.web: the job has no port web; ports has http, db, dns"),
-        ("{ dns: { port: 53 } }", "expose.dns: is a UDP port"),
+        ("{ dns: { mode: tcp } }", "expose.dns.mode: does not fit the port"),
+        ("{ dns: { proxy_protocol: v2 } }", "does not apply to mode udp"),
+        ("{ db: { auth: { forward: 'http://a' } } }", "applies to HTTP only"),
+        ("{ db: { mode: tls } }", "routes by the name"),
+        ("{ db: { mode: tls, host: a, compress: true } }", "does not apply to mode tls"),
+        ("{ db: { mode: tls, host: a }, http: { host: a, path: /b } }", "needs a for itself"),
         ("{ db: { port: 443 } }", "expose.db.port: port 443 of the proxies is for all services"),
         ("{ db: { port: x } }", "use a number from 1 to 65535, or auto"),
         ("{ db: { sticky: true } }", "expose.db.sticky: applies to HTTP only"),
@@ -55,5 +60,50 @@ fn only_canaries_have_a_share_of_the_traffic() {
     for update in ["{ traffic: 5% }", "{ canary: 1, traffic: 5 }", "{ canary: 1, traffic: 101% }"] {
         let found = problems(&format!("{WEB}update: {update}\n"), Format::Yaml);
         assert!(found[0].contains("update.traffic"), "{found:?}");
+    }
+}
+
+#[test]
+fn a_rule_without_its_effect_is_refused() {
+    for (rule, message) in [
+        ("strip_prefix: true", "strip_prefix: has no path"),
+        ("insecure: true", "insecure: applies to TLS only"),
+        ("upstream: https, ca: ca.pem", "ca: is not a PEM certificate"),
+        ("allow: []", "allow: is empty"),
+        ("allow: ", "allow"),
+        ("allow: [10.0.0.0/33]", "is not valid"),
+        ("auth: ", "auth"),
+        ("auth: {}", "auth: needs one method"),
+        ("auth: { basic: { secret: a }, forward: 'http://a' }", "needs one method"),
+        ("auth: { basic: { users: ['ann:plain'] } }", "users: line 1 has no hash"),
+        ("auth: { forward: auth }", "forward: is not a valid URL"),
+        ("rate_limit: 0/s", "is not a valid rate"),
+        ("headers: { request: { Content-Length: '1' } }", "is set by the proxy itself"),
+        ("headers: { response: { a: \"b\\nc: d\" } }", "must be one line"),
+        ("headers: { response: { a: b, A: c } }", "is set twice"),
+        ("redirect_from: [a]", "has a/ already"),
+    ] {
+        let found = wrong(&format!("{{ http: {{ host: a, {rule} }} }}"));
+        assert!(found.iter().any(|problem| problem.contains(message)), "{rule}: {found:#?}");
+    }
+}
+
+#[test]
+fn rules_need_format_3_and_are_written_as_they_were_read() {
+    for rules in [
+        "strip_prefix: true, compress: true, access_log: true, acme: false, redirect_from: b",
+        "upstream: https, insecure: true, server_name: b, proxy_protocol: v2",
+        "upstream: https, ca: \"-----BEGIN CERTIFICATE-----\\nAA==\\n-----END CERTIFICATE-----\"",
+        "headers: { request: { X-Env: prod, X-Number: 1 }, response: { Server: '' } }",
+        "allow: [10.0.0.0/8, '::1'], rate_limit: 5/m, max_body: 10Mi",
+        "auth: { basic: { secret: admins, realm: Shop } }",
+        "auth: { basic: { users: ['a:$apr1$salt$aaaaaaaaaaaaaaaaaaaaaa'] } }",
+        "auth: { forward: 'http://a/b', headers: [X-User] }",
+        "port: 53 }, dns: { port: 53",
+        "port: 1 }, db: { host: b, mode: tls",
+    ] {
+        let job = one(&format!("{WEB}expose: {{ http: {{ host: a, path: /b, {rules} }} }}\n"));
+        assert!(job.needs_format_3(), "{rules}");
+        assert_eq!(one(&crate::writer::job_file(&job).to_string()), job);
     }
 }

@@ -92,10 +92,14 @@ pub const CPU_SHARES: std::ops::RangeInclusive<u64> = 2..=262_144;
 pub const TASK_PIDS_MAX: u64 = 1 << 22;
 /// `priority` and `max_requests` under `expose`.
 pub const EXPOSED_NUMBER_MAX: u32 = 1_000_000;
-/// Host names, paths and groups of one exposed port, of each kind.
+/// Host names, paths, groups, headers and `users` of one exposed port, of each kind.
 pub const EXPOSED_NAMES_MAX: usize = 64;
 /// Combinations of a host name and a path under `expose`, of all ports of one job.
 pub const EXPOSED_ROUTES_MAX: usize = 4096;
+/// Address ranges in `allow` of one exposed port.
+pub const EXPOSED_RANGES_MAX: usize = 1024;
+/// Bytes of a header's value under `expose`.
+pub const EXPOSED_HEADER_BYTES_MAX: usize = 8 << 10;
 /// Bytes of a path under `expose`.
 pub const EXPOSED_PATH_BYTES_MAX: usize = 1024;
 /// Bytes of a host name.

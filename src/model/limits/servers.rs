@@ -183,6 +183,8 @@ pub const PROXY_REPORT_BYTES_MAX: usize = 4 << 20;
 pub const PROXY_CONNECTIONS_MAX: usize = 100_000;
 /// Bytes of the head of a request to a proxy.
 pub const PROXY_HEAD_BYTES_MAX: usize = 64 << 10;
+/// Clients whose `rate_limit` a proxy tracks, over all routes; beyond that, some start over.
+pub const PROXY_RATE_CLIENTS_MAX: usize = 200_000;
 /// Headers of a request to a proxy.
 pub const PROXY_HEADERS_MAX: usize = 100;
 /// Requests at a time on one HTTP/2 connection to a proxy.

@@ -1,0 +1,192 @@
+//! What proxies check and change on a route, besides balancing. All of it needs format 3.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::access::{UnknownValueError, words};
+use super::address::AddressRange;
+use super::expose::HostPattern;
+use super::name::SecretName;
+use super::time::Millis;
+use crate::limits::EXPOSED_NUMBER_MAX;
+
+/// The rules of an exposed port.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouteRules {
+    /// Whether the matched path is removed from a request.
+    #[serde(skip_serializing_if = "is_default")]
+    pub strip_prefix: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub upstream: Upstream,
+    /// PEM certificates that a replica's is verified with; none: the host's authorities.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ca: Option<String>,
+    /// Whether a replica's certificate is not verified.
+    #[serde(skip_serializing_if = "is_default")]
+    pub insecure: bool,
+    /// The name in a replica's certificate.
+    #[serde(skip_serializing_if = "is_default")]
+    pub server_name: Option<HostPattern>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub proxy_protocol: Option<ProxyProtocol>,
+    /// An empty value removes the header.
+    #[serde(skip_serializing_if = "is_default")]
+    pub request_headers: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub response_headers: BTreeMap<String, String>,
+    /// None: all addresses.
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow: Vec<AddressRange>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub auth: Option<RouteAuth>,
+    /// For each client address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rate_limit: Option<RateLimit>,
+    /// Bytes of a request's body.
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_body: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub compress: bool,
+    /// Host names that redirect to the first `host`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub redirect_from: Vec<HostPattern>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub access_log: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub without_acme: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl RouteRules {
+    pub fn is_empty(&self) -> bool {
+        is_default(self)
+    }
+
+    /// Whether only some clients may use the route.
+    pub fn restricts_access(&self) -> bool {
+        !self.allow.is_empty() || self.auth.is_some()
+    }
+
+    /// The secret with the passwords of its users.
+    pub fn password_secret(&self) -> Option<&SecretName> {
+        match &self.auth {
+            Some(RouteAuth::Basic { users: UserSource::Secret(name), .. }) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Whether proxies call their own loopback address for it. Other spellings of such an address are
+    /// refused when it is called.
+    pub fn calls_loopback(&self) -> bool {
+        let Some(RouteAuth::Forward { url, .. }) = &self.auth else { return false };
+        let rest = url.split_once("://").map_or("", |(_, rest)| rest);
+        ["127.", "localhost", "[::1]"].iter().any(|host| rest.starts_with(host))
+    }
+
+    /// The keys of the job file that are in use.
+    pub fn keys(&self) -> Vec<&'static str> {
+        let all = [
+            ("allow", !self.allow.is_empty()),
+            ("rate_limit", self.rate_limit.is_some()),
+            ("redirect_from", !self.redirect_from.is_empty()),
+            ("max_body", self.max_body.is_some()),
+            ("auth", self.auth.is_some()),
+            ("strip_prefix", self.strip_prefix),
+            ("headers", self.request_headers.len() + self.response_headers.len() > 0),
+            ("upstream", self.upstream != Upstream::Http),
+            ("proxy_protocol", self.proxy_protocol.is_some()),
+            ("compress", self.compress),
+            ("access_log", self.access_log),
+        ];
+        all.into_iter().filter_map(|(key, is_used)| is_used.then_some(key)).collect()
+    }
+}
+
+words! {
+    /// The protocol that replicas speak. Calls of gRPC always use HTTP/2, and WebSockets HTTP/1.1.
+    #[derive(Default)]
+    Upstream, "upstream" {
+        /// HTTP/1.1.
+        #[default]
+        Http = "http",
+        /// The same with TLS.
+        Https = "https",
+        /// HTTP/2 without TLS.
+        H2c = "h2c",
+    }
+}
+
+words! {
+    /// The version of the PROXY protocol that replicas get.
+    ProxyProtocol, "version" {
+        /// Text.
+        V1 = "v1",
+        /// Binary.
+        V2 = "v2",
+    }
+}
+
+/// How clients are authenticated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RouteAuth {
+    Basic {
+        users: UserSource,
+        realm: Option<String>,
+    },
+    /// Another service decides, and these headers of its response go to the replica.
+    Forward {
+        url: String,
+        headers: Vec<String>,
+    },
+}
+
+/// Where the lines of a password file are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserSource {
+    Secret(SecretName),
+    Lines(Vec<String>),
+}
+
+/// A number of requests in a period; all may come at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimit {
+    pub count: u32,
+    pub period: Millis,
+}
+
+const PERIODS: [(&str, Millis); 3] =
+    [("s", Millis(1000)), ("m", Millis(60_000)), ("h", Millis(3_600_000))];
+
+impl FromStr for RateLimit {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = text.split_once('/').and_then(|(count, unit)| {
+            let count = count
+                .trim()
+                .parse()
+                .ok()
+                .filter(|count| (1..=EXPOSED_NUMBER_MAX).contains(count))?;
+            Some(Self { count, period: PERIODS.iter().find(|(name, _)| *name == unit.trim())?.1 })
+        });
+        parsed.ok_or_else(|| format!("{text:?} is not a valid rate; use 1 to {EXPOSED_NUMBER_MAX} with /s, /m or /h, for \
+                 example 100/s"))
+    }
+}
+
+impl fmt::Display for RateLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match PERIODS.iter().find(|(_, period)| *period == self.period) {
+            Some((unit, _)) => write!(f, "{}/{unit}", self.count),
+            None => write!(f, "{}/{}", self.count, self.period),
+        }
+    }
+}
