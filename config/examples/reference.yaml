@@ -215,6 +215,7 @@ disconnect:                    # when a node and the servers have no contact
   stop_after: 10m              # the agent stops them after this time without a server [never]
 
 shutdown_delay: 2s             # time from leaving the endpoints to the stop signal [2s]
+publish_not_ready: false       # true: 0.JOB.PROJECT.orch resolves before the replica is ready [false]
 
 # --- proxies ----------------------------------------------------------------------------------
 expose:                        # how ports are reached through orch proxy; the keys are names of ports

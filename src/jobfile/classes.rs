@@ -44,7 +44,7 @@ pub static CLASSES: LazyLock<Vec<(&str, &str, KeyClass)>> = LazyLock::new(|| {
 #[rustfmt::skip]
 const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("job", "job timeout cleanup_timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
-             expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
+             publish_not_ready expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas per completions parallelism", QUOTA),
     ("job", "priority", Bounded("`--max-priority`")),

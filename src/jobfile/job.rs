@@ -102,6 +102,7 @@ pub(super) fn read_item(
             tasks
         }
     };
+    let publish_not_ready = fields.get("publish_not_ready").and_then(|item| item.boolean(report));
     let expose = fields.get("expose").map(|item| expose::read(&item, kind, &tasks, report));
     let mut spec = JobSpec {
         project: project?,
@@ -115,6 +116,7 @@ pub(super) fn read_item(
         update,
         disconnect: disconnect.unwrap_or_default(),
         shutdown_delay: shutdown_delay.unwrap_or(JobSpec::shutdown_delay_default()),
+        publish_not_ready: publish_not_ready.unwrap_or_default(),
         replicas_owner,
         depends_on: depends_on.unwrap_or_default(),
         expose: expose.unwrap_or_default(),
@@ -165,7 +167,7 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
 }
 
 /// Keys that have no effect on a workflow.
-const NOT_IN_WORKFLOWS: [&str; 11] = [
+const NOT_IN_WORKFLOWS: [&str; 12] = [
     "replicas",
     "per",
     "replicas_owner",
@@ -177,6 +179,7 @@ const NOT_IN_WORKFLOWS: [&str; 11] = [
     "expose",
     "disconnect",
     "shutdown_delay",
+    "publish_not_ready",
 ];
 
 /// Whether it has steps, or is a batch job with a trigger.

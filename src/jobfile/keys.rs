@@ -84,6 +84,10 @@ pub(super) const JOB: &[Key] = &[
     ),
     key("shutdown_delay", "time from leaving the endpoints to the stop signal [default: 2s]"),
     key(
+        "publish_not_ready",
+        "true: the DNS names of single replicas resolve before they are ready [default: false]",
+    ),
+    key(
         "expose",
         "how its ports are reached through proxies: a map from port to { host, path } for HTTP, or to \
          { port } for connections",

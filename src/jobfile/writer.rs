@@ -78,6 +78,9 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
     put_unless_empty(&mut file, "reschedule", reschedule(&spec.reschedule));
     put_unless_empty(&mut file, "update", update(spec));
     put_unless_empty(&mut file, "disconnect", disconnect(&spec.disconnect));
+    if spec.publish_not_ready {
+        put(&mut file, "publish_not_ready", json!(true));
+    }
     if spec.shutdown_delay != JobSpec::shutdown_delay_default() {
         put(&mut file, "shutdown_delay", duration(spec.shutdown_delay));
     }

@@ -64,6 +64,9 @@ pub struct JobSpec {
     /// The time from leaving the endpoints to the stop signal, so that clients notice.
     #[serde(default = "JobSpec::shutdown_delay_default")]
     pub shutdown_delay: Millis,
+    /// Whether the DNS names of single replicas resolve while they are not ready.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub publish_not_ready: bool,
     /// The system that sets the number of replicas, for example an autoscaler: submissions don't
     /// change it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,6 +104,7 @@ impl JobSpec {
             update: UpdatePolicy::default(),
             disconnect: DisconnectPolicy::default(),
             shutdown_delay: Self::shutdown_delay_default(),
+            publish_not_ready: false,
             replicas_owner: None,
             depends_on: Vec::new(),
             expose: BTreeMap::new(),
@@ -218,6 +222,7 @@ impl JobSpec {
     /// Whether a server of release 0.2.0 would drop a part of it.
     pub fn needs_format_3(&self) -> bool {
         self.adopts_existing
+            || self.publish_not_ready
             || self.image_update.is_some()
             || self.depends_on.iter().any(|needed| needed.restart)
             || self.all_tasks().any(|task| task.options.image_check.is_some())

@@ -21,6 +21,8 @@ pub struct Service {
     pub ports: Vec<CatalogPort>,
     /// By replica number. Two may have the same one while a new version replaces the old one.
     pub replicas: Vec<ReadyReplica>,
+    /// With `publish_not_ready`: those that receive no traffic. Only for their own DNS names.
+    pub not_ready: Vec<ReadyReplica>,
     /// The name of its app in Mesos-DNS, for example `web.shop`; empty if it has none.
     pub legacy_name: String,
     /// How its ports are reached through proxies.
@@ -39,7 +41,7 @@ pub struct CatalogPort {
     pub udp: bool,
 }
 
-/// A replica that receives traffic.
+/// A replica that receives traffic, unless it is in [`Service::not_ready`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadyReplica {
     /// The replica number.
@@ -171,6 +173,8 @@ impl ServiceCatalog {
     fn named_hosts(&self) -> BTreeSet<String> {
         let hosts =
             self.nodes().into_iter().chain(self.server_hosts()).chain([self.leader.as_str()]);
+        let not_ready = self.all_services().flat_map(|(_, _, service)| &service.not_ready);
+        let hosts = hosts.chain(not_ready.map(|replica| replica.host.as_str()));
         let by_name = hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err());
         by_name.map(str::to_owned).collect()
     }
@@ -206,6 +210,7 @@ impl From<&v1::Service> for Service {
         Self {
             ports: from.ports.iter().map(port).collect(),
             replicas: from.replicas.iter().map(replica).collect(),
+            not_ready: from.not_ready.iter().map(replica).collect(),
             legacy_name,
             exposed,
             canary_share: u16::try_from(from.canary_share).unwrap_or_default(),
@@ -429,6 +434,7 @@ impl Service {
             marathon_id: id.join("/"),
             ports: self.ports.iter().map(port).collect(),
             replicas: self.replicas.iter().map(replica).collect(),
+            not_ready: self.not_ready.iter().map(replica).collect(),
             exposed: exposed.into(),
             canary_share: u32::from(self.canary_share),
         }

@@ -320,6 +320,7 @@ update:
   auto_revert: false
 disconnect: { replace_after: 90s, stop_after: 30s }
 shutdown_delay: 4500ms
+publish_not_ready: true
 replicas_owner: autoscaler
 expose:
   http: { host: [ a.example, "*.b.example" ], path: [ /x, "/y*" ], port: 9999, balance: source, sticky: true, redirect_to_https: true, priority: 3, group: [ one, two ], timeout: 5s, max_requests: 7 }

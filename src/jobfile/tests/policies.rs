@@ -104,3 +104,11 @@ fn a_file_has_a_limited_number_of_different_regular_expressions() {
     assert_eq!(problems.len(), 2, "{problems:?}");
     assert!(problems[0].message.starts_with("the file has more than 256 different regular"));
 }
+
+#[test]
+fn publish_not_ready_needs_format_3() {
+    for is_set in [false, true] {
+        let job = one(&format!("job: db\nimage: a\nreplicas: 3\npublish_not_ready: {is_set}\n"));
+        assert_eq!((job.publish_not_ready, job.needs_format_3()), (is_set, is_set));
+    }
+}

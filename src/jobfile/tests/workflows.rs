@@ -45,6 +45,7 @@ fn keys_without_effect_are_refused() {
         (beside("parallelism: 2"), "parallelism: belongs to a step"),
         (beside("stop_grace: 1s"), "stop_grace: belongs to a step"),
         (beside("shutdown_delay: 1s"), "shutdown_delay: is not possible"),
+        (beside("publish_not_ready: true"), "publish_not_ready: is not possible"),
         (beside("disconnect: { replace_after: 1h }"), "disconnect: is not possible"),
         (beside("inputs: { v: { default: '${{ run.id }}' } }"), "inputs.v.default: has ${{ }}"),
         (

@@ -64,7 +64,12 @@ fn resolve_orch(known: &ServiceCatalog, labels: &[String]) -> Resolution {
     let Some(service) = known.service(project, job) else { return Resolution::Unknown };
     let some = |is_meant: &dyn Fn(&ReadyReplica) -> bool| {
         let meant = service.replicas.iter().filter(|replica| is_meant(replica));
-        let hosts: Vec<_> = meant.map(|replica| replica.host.clone()).collect();
+        let mut hosts: Vec<_> = meant.map(|replica| replica.host.clone()).collect();
+        if hosts.is_empty() {
+            let meant = service.not_ready.iter().filter(|replica| is_meant(replica));
+            let newest = meant.max_by_key(|replica| replica.alloc);
+            hosts.extend(newest.map(|replica| replica.host.clone()));
+        }
         if hosts.is_empty() { Resolution::Unknown } else { Resolution::Hosts(hosts) }
     };
     match front {
@@ -81,7 +86,8 @@ fn resolve_orch(known: &ServiceCatalog, labels: &[String]) -> Resolution {
         }
         // The host of a port that is published on an address of its own.
         [port, one] => {
-            let replica = service.replicas.iter().find(|r| Some(r.alloc) == allocation(one));
+            let mut replicas = service.replicas.iter().chain(&service.not_ready);
+            let replica = replicas.find(|r| Some(r.alloc) == allocation(one));
             let at = service.ports.iter().position(|known| known.name == *port);
             let own = replica.zip(at).and_then(|(replica, at)| {
                 let port = replica.ports.iter().find(|(port, ..)| *port == at)?;

@@ -7,6 +7,7 @@ use crate::model::deployment::DeploymentStatus;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::{Protocol, UpdateStrategy};
 use crate::model::name::{AllocId, JobId, PortName};
+use crate::model::node::NodeState;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::state::{Event, Job, State};
@@ -53,7 +54,7 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
             messages.push(v1::Services::default());
             bytes = 0;
         }
-        bytes += (1 + service.replicas.len()) * REPLICA_BYTES;
+        bytes += (1 + service.replicas.len() + service.not_ready.len()) * REPLICA_BYTES;
         if let Some(last) = messages.last_mut() {
             last.services.push(service);
         }
@@ -87,6 +88,15 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
     for port in job.spec().ports() {
         ports.index(&port.name, port.protocol);
     }
+    let mut not_ready = Vec::new();
+    if job.spec().publish_not_ready {
+        let others = state.live_of(id).filter(|alloc| {
+            alloc.is_active()
+                && !state.serves(job, alloc)
+                && state.node(&alloc.node).is_some_and(|node| node.state == NodeState::Ready)
+        });
+        not_ready.extend(others.filter_map(|alloc| replica(state, job, alloc, &mut ports)));
+    }
     let marathon_id = state.app_id(id, job).cloned().unwrap_or_default();
     let canaries = canaries(state, job);
     if let Some((version, _)) = canaries {
@@ -109,6 +119,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         marathon_id,
         ports: ports.0,
         replicas,
+        not_ready,
         exposed,
         canary_share,
         ..gone
@@ -179,4 +190,50 @@ fn replica(
         host,
         canary: false,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec};
+    use crate::model::node::Node;
+    use crate::model::time::Timestamp;
+    use crate::state::{Command, Placement, Placements, Stamp};
+
+    #[test]
+    fn a_replica_that_is_not_ready_is_published_on_request_and_never_as_ready() {
+        for publish_not_ready in [false, true] {
+            let task = TaskSpec {
+                command: vec!["db".to_owned()],
+                ..TaskSpec::new("db".parse().unwrap(), TaskRuntime::Process)
+            };
+            let kind = JobKind::Service { replicas: 1 };
+            let spec = JobSpec::new("db".parse().unwrap(), kind, vec![task]);
+            let (id, spec) = (spec.id(), JobSpec { publish_not_ready, ..spec });
+            let mut rows = Placements::default();
+            rows.push(Placement {
+                job: id.clone(),
+                version: 1,
+                index: 0,
+                node: "n1".parse().unwrap(),
+                ports: Vec::new(),
+                gpus: Vec::new(),
+                previous: None,
+                step: None,
+            });
+            let commands = [
+                Command::RaiseFormat { format: 3 },
+                Command::RegisterNode { spec: Node::example("n1").spec },
+                Command::SubmitJob { spec: spec.into(), if_version: None },
+                Command::Place(Box::new(rows)),
+            ];
+            let mut state = State::default();
+            for (index, command) in (1..).zip(commands) {
+                let _ = state.apply(Stamp { index, at: Timestamp(index) }, &command.into());
+            }
+            let sent = service(&state, &id);
+            assert!(sent.replicas.is_empty());
+            assert_eq!(sent.not_ready.len(), usize::from(publish_not_ready));
+        }
+    }
 }

@@ -27,6 +27,8 @@ fn services(replicas: u32) -> Services {
         marathon_id: "/shop/web".into(),
         ports: vec![port("http", false), port("dns", true)],
         replicas: (0..replicas).map(replica).collect(),
+        // A further replica, and the replacement of replica 1.
+        not_ready: vec![replica(5000), v1::ServiceReplica { index: 1, ..replica(5001) }],
         ..v1::Service::default()
     };
     let idle = v1::Service { project: "shop".into(), job: "idle".into(), ..v1::Service::default() };
@@ -81,6 +83,8 @@ fn services_replicas_and_ports_have_names() {
         ("web.default.orch", RecordType::AAAA, "No Error "),
         ("web.default.orch", RecordType::TXT, "No Error "),
         ("1.web.default.orch", a, "No Error 10.0.0.2"),
+        ("5000.web.default.orch", a, "No Error 10.0.20.1"),
+        ("a5011.web.default.orch", a, "No Error 10.0.20.2"),
         ("a10.web.default.orch", a, "No Error 10.0.0.1"),
         ("dns.a10.web.default.orch", a, "No Error 10.9.9.9"),
         (
