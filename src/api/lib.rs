@@ -68,6 +68,7 @@ mod projects;
 mod proxies;
 mod rebalance;
 mod router;
+mod routes;
 mod policies;
 mod runs;
 mod secrets;
@@ -117,7 +118,7 @@ const RESOURCES: &[permissions::Resources] = &[
     marathon::RESOURCES,
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
     projects::RESOURCES,
-    &[proxies::ROUTES, rebalance::ROUTES],
+    &[proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
     runs::RESOURCES,
     &[
         secrets::ROUTES,

@@ -32,6 +32,7 @@ pub mod query;
 pub mod reason;
 pub mod rebalance;
 pub mod role;
+pub mod route;
 pub mod policy;
 pub mod run;
 pub mod secret;

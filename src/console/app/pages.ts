@@ -11,6 +11,7 @@ import Nodes from './pages/Nodes.svelte';
 import Overview from './pages/Overview.svelte';
 import Project from './pages/Project.svelte';
 import Projects from './pages/Projects.svelte';
+import Proxies from './pages/Proxies.svelte';
 import Run from './pages/Run.svelte';
 import RunStatus from './pages/RunStatus.svelte';
 import Runs from './pages/Runs.svelte';
@@ -42,6 +43,7 @@ const PAGES = [
     component: Projects,
   },
   { title: 'Nodes', path: '/ui/nodes', needs: 'read:node', component: Nodes },
+  { title: 'Proxies', path: '/ui/proxies', scoped: true, component: Proxies },
   { title: 'Events', path: '/ui/events', scoped: true, component: Events },
   {
     title: 'Variables',

@@ -92,7 +92,7 @@ async function every_page(page) {
   const pages = ['/', '/ui/jobs', '/ui/map', '/ui/map?show=table', '/ui/nodes', '/ui/nodes/n1'];
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
   pages.push('/ui/projects', '/ui/projects/default?project=default');
-  pages.push('/ui/runs', '/ui/jobs/default/release');
+  pages.push('/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),
   );
@@ -277,6 +277,31 @@ async function drain(page) {
   await button(page, 'Use again').waitFor();
 }
 
+/** A proxy, a route with its rules and ready replicas, and certificates. */
+async function proxies(page) {
+  // A cluster without tokens has no certificates.
+  const items = [
+    {
+      hosts: ['web.example'],
+      origin: 'given',
+      issuer: 'Test CA',
+      valid_until: '2099-01-01T00:00:00Z',
+    },
+    { hosts: ['new.example'], origin: 'acme', problem: 'rate limited' },
+  ];
+  await page.route('**/v1/certificates', (route) => route.fulfill({ json: { items } }));
+  await page.goto('/ui/proxies?project=lab');
+  await page.getByText('No job exposes a port').waitFor();
+  await page.goto('/ui/proxies?project=default');
+  await page.getByRole('row', { name: /^p1 / }).waitFor();
+  await page.getByRole('row', { name: /^web:http web\.example\/ 2 http access_log/ }).waitFor();
+  await page.getByRole('row', { name: /^web\.example given Test CA in \d+d/ }).waitFor();
+  await page.getByText('new.example: rate limited').waitFor();
+  await accessible(page);
+  await page.getByRole('link', { name: 'web:http' }).click();
+  await page.getByText('web is running: 2 of 2 replicas ready').waitFor();
+}
+
 /** Transactions are verified while somebody looks. */
 async function migration(page) {
   await page.goto('/');
@@ -357,6 +382,7 @@ export const scenarios = {
   map,
   updates,
   drain,
+  proxies,
   migration,
   login,
   issuer,

@@ -72,6 +72,16 @@ fn projects_are_switched_and_compared() {
 }
 
 #[test]
+fn proxies_routes_and_certificates_are_shown() {
+    let mut cluster = Cluster::single("process");
+    cluster.proxy("p1", &[]);
+    cluster.orch(&["project", "create", "lab"]).ok();
+    let expose = "expose: { http: { host: web.example, access_log: true } }";
+    cluster.run(&crate::proxy::web(1, 2, expose));
+    drive(&cluster, "proxies", &[]);
+}
+
+#[test]
 fn the_map_is_moved() {
     let cluster = Cluster::single("process");
     cluster.run("job: web\nreplicas: 2\ncommand: [sleep, '1000']\nstop_grace: 1s\n");

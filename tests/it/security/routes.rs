@@ -70,6 +70,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/projects/{name}",
             "GET /v1/projects/{name}/usage",
             "GET /v1/proxies",
+            "GET /v1/routes",
             "GET /v1/runs",
             "GET /v1/runs/{id}",
             "GET /v1/runs/{id}/ledger",

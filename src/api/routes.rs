@@ -1,0 +1,82 @@
+//! `/v1/routes`: the ports of jobs that are exposed through proxies.
+
+use axum::extract::State;
+
+use super::context::{Context, Indexed, blocking};
+use super::error::Problem;
+use super::extract::Params;
+use super::guard::ProjectScope;
+use super::page;
+use super::permissions::{Route, route};
+use super::proxies::add_port_problems;
+use super::view::Page;
+use super::view::job::ExposedPort;
+use super::view::query::ListJobs;
+use super::view::route::RouteRow;
+use crate::model::expose::ExposeSpec;
+use crate::model::name::{JobId, PortName};
+use crate::model::proxy::ProxyStatus;
+use crate::state::{Job, State as ClusterState};
+
+pub(crate) const ROUTES: &[Route] = &[route!(list_routes, Read, Job, List)];
+
+/// The routes of proxies, by project, job and port.
+#[utoipa::path(
+    get, path = "/v1/routes", tag = "proxies", params(ListJobs),
+    responses((status = 200, body = Page<RouteRow>)),
+)]
+pub(super) async fn list_routes(
+    State(context): State<Context>,
+    Params(query): Params<ListJobs>,
+    listed: ProjectScope,
+) -> Result<Indexed<Page<RouteRow>>, Problem> {
+    let request = page::parse_request::<(JobId, PortName)>(query.limit, query.cursor.as_deref())?;
+    let view = context.view(query.consistency).await?;
+    let reports = context.proxies.clone();
+    blocking(&context, move || {
+        let mut proxies = reports.all();
+        for proxy in &mut proxies {
+            proxy.ports.retain(|port| port.problem.is_some());
+        }
+        let after = request.after.as_ref().map(|(id, port)| (id, port));
+        let rows = view
+            .state
+            .jobs()
+            .filter(|(id, job)| listed.includes(&id.project) && job.active())
+            .flat_map(|(id, job)| job.spec().expose.iter().map(move |port| (id, job, port)))
+            .filter(|(id, _, (port, _))| Some((*id, *port)) > after)
+            .map(|(id, job, port)| ((id, port.0), row(&view.state, id, job, port, &proxies)));
+        Indexed(view.applied_index, page::page(request.limit, rows))
+    })
+    .await
+}
+
+fn row(
+    state: &ClusterState,
+    id: &JobId,
+    job: &Job,
+    (name, exposed): (&PortName, &ExposeSpec),
+    proxies: &[ProxyStatus],
+) -> RouteRow {
+    let taken = exposed.route_keys().filter(|place| {
+        exposed.standby.is_some() && state.jobs_ahead(id, exposed, place).next().is_some()
+    });
+    let mut port = ExposedPort {
+        port: name.to_string(),
+        places: exposed.route_keys().map(|place| place.to_string()).collect(),
+        problems: taken.map(|place| format!("waits for {place}, which another job has")).collect(),
+    };
+    add_port_problems(std::slice::from_mut(&mut port), id, proxies);
+    let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));
+    RouteRow {
+        project: id.project.to_string(),
+        job: id.name.to_string(),
+        port: port.port,
+        mode: exposed.mode.as_str().to_owned(),
+        places: port.places,
+        groups: exposed.groups.iter().map(ToString::to_string).collect(),
+        rules: exposed.rules.keys().into_iter().map(str::to_owned).collect(),
+        ready: ready.count() as u32,
+        problems: port.problems,
+    }
+}
