@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
-use super::log_fields::field_matches;
 use super::log_files::LogFiles;
 use super::log_scan::LogSearch;
 use super::usage::UsageSample;
@@ -19,6 +18,7 @@ use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
 use crate::model::image::Image;
 use crate::model::job::{HealthCheck, TaskSpec};
+use crate::model::log_fields::field_matches;
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};

@@ -24,6 +24,7 @@ pub mod htpasswd;
 pub mod image;
 pub mod issuer;
 pub mod job;
+pub mod log_fields;
 pub mod marathon;
 pub mod name;
 pub mod node;

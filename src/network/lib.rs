@@ -9,6 +9,7 @@ use orch_env::{self as env, clock, disk, net};
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 
+pub mod access_log;
 pub mod dns;
 mod follow;
 pub mod proxy;

@@ -92,6 +92,9 @@ impl RunningProxy {
         tokio::spawn(follow(source, services.clone(), end.clone()));
         tokio::spawn(cluster.clone().follow(certificates.clone(), end.clone()));
         let proxy = Proxy::start(config.clone(), services, certificates);
+        let (name, log) = (config.name.to_string(), proxy.access_log());
+        let searches = cluster.clone().serve_access_log(name, log, config.access_log);
+        tokio::spawn(end.clone().run_until_cancelled_owned(searches));
         let reporter = StatusReporter {
             started_at: env.clock.now(),
             config,
@@ -132,7 +135,8 @@ impl StatusReporter {
         loop {
             tick.tick().await;
             let since = std::mem::replace(&mut before, Instant::now()).elapsed().as_secs_f64();
-            self.cluster.report(&self.current_report(since)).await;
+            let access_log = self.config.access_log || self.proxy.access_log().is_used();
+            self.cluster.report(&self.current_report(since), access_log).await;
         }
     }
 

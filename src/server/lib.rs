@@ -36,5 +36,6 @@ pub use self::artifacts::{ArtifactError, ArtifactReader, ArtifactStore, Download
 pub use self::endpoints::service::EndpointService;
 pub use self::handle::{Config, ServerHandle, start};
 pub use self::measurements::{MetricsStore, SeriesReader};
+pub use self::proxy::access_log::AccessLogStreams;
 pub use self::proxy::service::{ProxyReports, ProxyService};
 pub use self::runs::webhooks::Webhooks;

@@ -7,6 +7,7 @@ use orch_jobfile as jobfile;
 use orch_model::{self as model, limits};
 
 pub mod access;
+pub mod access_log;
 pub mod adopt;
 pub mod allocation;
 pub mod artifact;

@@ -1,11 +1,12 @@
 //! The output of tasks. Start at `routes`; `selector` selects the allocations, `merge` orders their
 //! lines by time, `expired` finds allocations that are no longer in the state, `fallback` has what
-//! is known of output that can't be read.
+//! is known of output that can't be read. `access_log` searches the logs of proxies.
 
+mod access_log;
 mod selector;
 mod merge;
 mod expired;
 mod fallback;
 pub(super) mod routes;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[routes::ROUTES];
+pub(crate) const RESOURCES: crate::permissions::Resources = &[routes::ROUTES, access_log::ROUTES];

@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 
 use super::expired::ExpiredAllocation;
 use super::fallback::{FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted};
@@ -51,7 +52,7 @@ const BUFFERED_CHUNKS: usize = 4;
 
 /// Which lines are requested.
 #[derive(Debug, Clone)]
-struct LogOptions {
+pub(super) struct LogOptions {
     follow: bool,
     tail: Option<u32>,
     since: u64,
@@ -64,16 +65,16 @@ struct LogOptions {
     ignore_case: bool,
 }
 
-/// The query of both log routes.
-struct RawLogQuery {
-    follow: bool,
-    tail: Option<u32>,
-    since: Option<String>,
-    until: Option<String>,
-    task: Option<String>,
-    grep: Option<String>,
-    ignore_case: bool,
-    fields: Option<String>,
+/// The query of all log routes.
+pub(super) struct RawLogQuery {
+    pub(super) follow: bool,
+    pub(super) tail: Option<u32>,
+    pub(super) since: Option<String>,
+    pub(super) until: Option<String>,
+    pub(super) task: Option<String>,
+    pub(super) grep: Option<String>,
+    pub(super) ignore_case: bool,
+    pub(super) fields: Option<String>,
 }
 
 /// Parses a timestamp parameter.
@@ -85,7 +86,7 @@ fn time(text: Option<String>, name: &str) -> Result<Option<Timestamp>, Problem> 
 
 impl LogOptions {
     /// Like [`LogOptions::new`]; a regular expression is compiled on a thread of its own.
-    async fn parse(context: &Context, raw: RawLogQuery) -> Result<Self, Problem> {
+    pub(super) async fn parse(context: &Context, raw: RawLogQuery) -> Result<Self, Problem> {
         match raw.grep.as_ref().map(String::len) {
             Some(bytes) => context.work.parse(bytes, move || Self::new(raw)).await?,
             None => Self::new(raw),
@@ -173,7 +174,7 @@ impl LogOptions {
         }
     }
 
-    fn logs(&self, after: Vec<LogCursor>) -> LogsRequest {
+    pub(super) fn logs(&self, after: Vec<LogCursor>) -> LogsRequest {
         LogsRequest {
             follow: self.follow,
             tail: self.tail,
@@ -406,13 +407,23 @@ struct LogFeed {
 }
 
 fn stream(mut feed: LogFeed, slot: StreamSlot) -> Response {
+    let stop = feed.context.stop.clone();
+    ndjson_response(stop, slot, |chunks| async move { feed.run(&chunks).await })
+}
+
+/// A response with the chunks that `write` sends, until the client is gone, or until `stop`.
+pub(super) fn ndjson_response<F: Future<Output = ()> + Send + 'static>(
+    stop: CancellationToken,
+    slot: StreamSlot,
+    write: impl FnOnce(mpsc::Sender<Bytes>) -> F,
+) -> Response {
     let (chunks, body) = mpsc::channel(BUFFERED_CHUNKS);
     let (whole, ended) = oneshot::channel();
+    let reader_gone = chunks.clone();
+    let writing = write(chunks);
     tokio::spawn(async move {
-        let stop = feed.context.stop.clone();
-        let reader_gone = chunks.clone();
         tokio::select! {
-            () = feed.run(&chunks) => {
+            () = writing => {
                 let _ = whole.send(());
             }
             () = reader_gone.closed() => {}
@@ -429,7 +440,7 @@ fn stream(mut feed: LogFeed, slot: StreamSlot) -> Response {
     (headers, body).into_response()
 }
 
-fn encode(lines: &[LogLine]) -> Bytes {
+pub(super) fn encode<T: serde::Serialize>(lines: &[T]) -> Bytes {
     let mut bytes = Vec::new();
     for line in lines {
         // Lines contain only strings and numbers, which always encode.
@@ -473,7 +484,7 @@ impl LogFeed {
                 else => return,
             };
             if let Some(lines) = lines
-                && chunks.send(encode(&lines)).await.is_err()
+                && chunks.send(encode::<LogLine>(&lines)).await.is_err()
             {
                 return;
             }

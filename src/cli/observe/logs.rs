@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::log_text::{LinePrefix, LogFormatter};
-use super::status;
+use super::{access_log, status};
 use crate::client::ApiCall;
 use crate::client::lines::ResponseLines;
 use crate::context::Context;
@@ -18,6 +18,7 @@ use crate::output::format::printable;
 use crate::output::note;
 use crate::since::Since;
 use crate::target::{ProjectFlag, ReplicaRef};
+use crate::view::access_log::ReadAccessLog;
 use crate::view::allocation::{AllocationStatus, LogLine};
 use crate::view::query::{AllocationLogs, JobLogs, Read};
 use crate::view::time::Time;
@@ -35,6 +36,8 @@ use crate::view::time::Time;
   orch logs a17                    one allocation, running or not; for IDs: orch ps web --all
   orch logs web -f --grep 'err|warn' -i
                                    only matching lines, then new ones
+  orch logs --proxy web --where status=502
+                                   failed requests, from the access logs of all proxies
 If the job has several replicas, each line starts with the replica's name. --follow continues
 across restarts, moves to other nodes, and new versions.")]
 pub(crate) struct LogsArgs {
@@ -77,6 +80,9 @@ pub(crate) struct LogsArgs {
     /// Print the time before each line
     #[arg(long, short)]
     timestamps: bool,
+    /// Print the job's requests from the access logs of all proxies; --tail counts for each proxy
+    #[arg(long, conflicts_with_all = ["version", "all", "task"])]
+    proxy: bool,
 }
 
 /// Timeout for reading the last lines of a failed version.
@@ -116,6 +122,22 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
         time.map_err(|error| Failure::usage(format!("--{flag}: {error}")))
     };
     let (since, until) = (time("since", args.since)?, time("until", args.until)?);
+    if args.proxy {
+        let id = args.target.job.id(&args.project)?;
+        let query = ReadAccessLog {
+            project: Some(id.project.to_string()),
+            index: args.target.index,
+            follow: args.follow,
+            tail: args.tail,
+            since: since.map(|since| since.to_string()),
+            until: until.map(|until| until.to_string()),
+            grep: args.grep.as_ref().map(ToString::to_string),
+            ignore_case: args.ignore_case,
+            r#where: Some(args.fields.join(",")).filter(|fields| !fields.is_empty()),
+            after: None,
+        };
+        return access_log::run(&id, query, args.timestamps, context).await;
+    }
     let (source, prefix) = find(&args, context).await?;
     let mut text = LogFormatter::new(prefix, context.output.is_terminal());
     let mut query = JobLogs {

@@ -1,5 +1,6 @@
 //! Commands that show and reach what runs.
 
+mod access_log;
 pub(crate) mod cp;
 pub(crate) mod endpoints;
 pub(crate) mod events;

@@ -177,6 +177,17 @@ pub const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 pub const ACME_ANSWERS_MAX: usize = 64;
 /// Proxies that a server remembers.
 pub const PROXIES_MAX: usize = 20_000;
+/// Bytes of the access log of one proxy; beyond that, the job with the largest log loses its oldest
+/// file.
+pub const ACCESS_LOG_BYTES_MAX: u64 = 1 << 30;
+/// Bytes of a file of the access log from which on a new one is started.
+pub const ACCESS_LOG_FILE_BYTES: u64 = 8 << 20;
+/// Bytes of the access log that wait for the disk; further lines are dropped and counted.
+pub const ACCESS_LOG_QUEUE_BYTES_MAX: usize = 8 << 20;
+/// How long `orch logs --proxy` waits for an answer of a proxy, in milliseconds.
+pub const ACCESS_LOG_TIMEOUT_MS: u64 = 10_000;
+/// How long `orch logs --proxy` reports a proxy as missing after its last contact, in milliseconds.
+pub const ACCESS_LOG_PROXY_KEPT_MS: u64 = 10 * 60 * 1000;
 /// Bytes of a report of a proxy. Internal.
 pub const PROXY_REPORT_BYTES_MAX: usize = 4 << 20;
 /// Connections of clients to a proxy; further ones wait.

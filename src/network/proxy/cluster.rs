@@ -1,14 +1,18 @@
-//! A proxy's gRPC client, apart from the copy of all services: fetches certificates and reports the
-//! proxy's status.
+//! A proxy's gRPC client, apart from the copy of all services: fetches certificates, reports the
+//! proxy's status, and answers searches of its access log.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::SinkExt;
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
 use super::certificates::{Certificates, Issuer};
+use crate::access_log::AccessLog;
 use crate::auth::authority::{CertificateAuthority, MemberKey};
 use crate::clock::SharedClock;
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
@@ -16,7 +20,9 @@ use crate::model::proxy::ProxyStatus;
 use crate::net::{KeepAlive, MemberClient, SharedNet};
 use crate::rpc;
 use crate::rpc::v1::proxies_client::ProxiesClient;
-use crate::rpc::v1::{CertificatesRequest, CertifyRequest, HostCertificate, ProxyReport};
+use crate::rpc::v1::{
+    AccessLogPage, CertificatesRequest, CertifyRequest, HostCertificate, ProxyReport,
+};
 use crate::services::Services;
 
 /// Timeout for connecting to a server, and for its answer.
@@ -118,13 +124,37 @@ impl ProxyRpcClient {
         Ok(())
     }
 
+    /// Keeps a stream for searches open to every server, once there is an access log. Never returns.
+    pub async fn serve_access_log(self, name: String, log: AccessLog, all_routes: bool) {
+        if !all_routes {
+            log.wait_until_used().await;
+        }
+        let mut streams: BTreeMap<String, AbortOnDropHandle<()>> = BTreeMap::new();
+        loop {
+            let servers = self.servers();
+            streams.retain(|server, task| servers.contains(server) && !task.is_finished());
+            for server in servers {
+                streams.entry(server.clone()).or_insert_with(|| {
+                    let (net, name, log) = (self.net.clone(), name.clone(), log.clone());
+                    AbortOnDropHandle::new(tokio::spawn(async move {
+                        let ended = answer_searches(&net, &server, name, &log, all_routes).await;
+                        if let Err(why) = ended {
+                            tracing::debug!(server, "can't serve the access log: {why}");
+                        }
+                    }))
+                });
+            }
+            tokio::time::sleep(RECONNECT_DELAY).await;
+        }
+    }
+
     /// Reports the proxy's status to all servers; a report expires after a while.
-    pub async fn report(&self, report: &ProxyStatus) {
+    pub async fn report(&self, report: &ProxyStatus, access_log: bool) {
         let Ok(packed) = rpc::pack(report) else { return };
         let packed = &packed;
         let servers = self.servers();
         let sending = servers.iter().map(|server| async move {
-            let request = ProxyReport { report: packed.clone().into() };
+            let request = ProxyReport { report: packed.clone().into(), access_log };
             let sending = async {
                 client(&self.net, server).await?.report(request).await.map_err(|s| s.to_string())
             };
@@ -134,6 +164,27 @@ impl ProxyRpcClient {
         });
         join_all(sending).await;
     }
+}
+
+/// Answers the queries of one server, one at a time, until the stream ends.
+async fn answer_searches(
+    net: &SharedNet,
+    server: &str,
+    proxy: String,
+    log: &AccessLog,
+    all_routes: bool,
+) -> Result<(), String> {
+    let refused = |status: tonic::Status| status.message().to_owned();
+    let (mut pages, outgoing) = futures::channel::mpsc::channel::<AccessLogPage>(1);
+    let first = AccessLogPage { proxy, ..AccessLogPage::default() };
+    pages.try_send(first).map_err(|error| error.to_string())?;
+    let mut client = client(net, server).await?;
+    let mut queries = client.access_log(outgoing).await.map_err(refused)?.into_inner();
+    while let Some(query) = queries.message().await.map_err(refused)? {
+        let page = AccessLogPage { all_routes, ..log.search(query).await };
+        pages.send(page).await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 fn issued(chain: Vec<Bytes>, key: &MemberKey) -> HostCertificate {

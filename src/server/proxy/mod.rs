@@ -1,5 +1,6 @@
 //! The servers' side of proxies: their certificates, ACME, and their status.
 
+pub(crate) mod access_log;
 pub mod acme;
 pub(crate) mod certificates;
 pub(crate) mod service;

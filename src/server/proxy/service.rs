@@ -1,5 +1,5 @@
 //! The gRPC service for proxies, apart from endpoints: serves certificates, signs for host names,
-//! and stores each proxy's status report.
+//! stores each proxy's status report, and accepts the streams of access logs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,14 +7,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
+use super::access_log::{AccessLogQueries, AccessLogStreams};
 use super::certificates::{HostCertificates, Lists};
 use crate::agents::validate;
 use crate::auth::members::GrpcCaller;
 use crate::auth::signer::Signer;
 use crate::consensus::Consensus;
-use crate::limits::{PROXIES_MAX, PROXY_REPORT_BYTES_MAX, PROXY_REPORT_MS, PUBLIC_KEY_BYTES_MAX};
+use crate::limits::{
+    ACCESS_LOG_TIMEOUT_MS, PROXIES_MAX, PROXY_REPORT_BYTES_MAX, PROXY_REPORT_MS,
+    PUBLIC_KEY_BYTES_MAX,
+};
 use crate::model::expose::HostPattern;
 use crate::model::name::NodeName;
 use crate::model::proxy::ProxyStatus;
@@ -27,11 +31,14 @@ const MISSED_REPORTS: u64 = 4;
 
 /// The recent reports of proxies. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct ProxyReports(Arc<Mutex<BTreeMap<String, (Instant, ProxyStatus)>>>);
+pub struct ProxyReports {
+    latest: Arc<Mutex<BTreeMap<String, (Instant, ProxyStatus)>>>,
+    access_logs: AccessLogStreams,
+}
 
 impl ProxyReports {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, ProxyStatus)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The latest report of each proxy, by name.
@@ -40,6 +47,11 @@ impl ProxyReports {
         let last = Duration::from_millis(MISSED_REPORTS * PROXY_REPORT_MS);
         reports.retain(|_, (at, _)| at.elapsed() < last);
         reports.values().map(|(_, report)| report.clone()).collect()
+    }
+
+    /// The proxies that have an access log.
+    pub fn access_logs(&self) -> &AccessLogStreams {
+        &self.access_logs
     }
 
     fn put(&self, report: ProxyStatus) {
@@ -105,6 +117,24 @@ impl ProxyService {
 #[tonic::async_trait]
 impl v1::proxies_server::Proxies for ProxyService {
     type CertificatesStream = Lists;
+    type AccessLogStream = AccessLogQueries;
+
+    async fn access_log(
+        &self,
+        request: Request<Streaming<v1::AccessLogPage>>,
+    ) -> Result<Response<AccessLogQueries>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let mut pages = request.into_inner();
+        let timeout = Duration::from_millis(ACCESS_LOG_TIMEOUT_MS);
+        let Ok(Ok(Some(first))) = tokio::time::timeout(timeout, pages.message()).await else {
+            return Err(Status::invalid_argument("the proxy's name is missing"));
+        };
+        let name = first.proxy.parse::<NodeName>();
+        let name = name.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        validate::own_node(caller.as_ref(), &name)?;
+        let stop = self.certificates.stop.clone();
+        Ok(Response::new(self.reports.access_logs.connect(name.as_str(), pages, stop)))
+    }
 
     async fn certificates(
         &self,
@@ -138,7 +168,7 @@ impl v1::proxies_server::Proxies for ProxyService {
         request: Request<v1::ProxyReport>,
     ) -> Result<Response<v1::ProxyReportReply>, Status> {
         let caller = request.extensions().get::<GrpcCaller>().cloned();
-        let packed = request.into_inner().report;
+        let v1::ProxyReport { report: packed, access_log } = request.into_inner();
         if packed.len() > PROXY_REPORT_BYTES_MAX {
             return Err(Status::invalid_argument("the report is too long"));
         }
@@ -146,6 +176,9 @@ impl v1::proxies_server::Proxies for ProxyService {
         let report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
         let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
+        if access_log {
+            self.reports.access_logs.register(name.as_str(), None);
+        }
         self.reports.put(report);
         Ok(Response::new(v1::ProxyReportReply {}))
     }

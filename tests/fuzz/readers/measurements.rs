@@ -1,7 +1,8 @@
 //! Measurements: pages of tasks, what agents and servers send, and lines with fields.
 
-use orch::agent::{field_matches, measurements};
+use orch::agent::measurements;
 use orch::limits::SCRAPE_SERIES_MAX;
+use orch::model::log_fields::field_matches;
 use orch::series::{SampleBatch, SeriesSet};
 
 /// What it is, is chosen by the first byte.

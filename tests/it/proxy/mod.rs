@@ -1,5 +1,6 @@
 //! Traffic through proxies.
 
+mod access_log;
 mod bad_clients;
 pub mod certificates;
 mod load;

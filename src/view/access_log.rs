@@ -1,0 +1,57 @@
+//! Searches of the proxies' access logs.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::time::Time;
+
+/// The requests to a job in the access logs of all proxies.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ReadAccessLog {
+    /// The project [default: default].
+    pub project: Option<String>,
+    /// Only requests to this replica.
+    pub index: Option<u32>,
+    /// Keep the stream open and send new lines.
+    pub follow: bool,
+    /// Only the last lines of each proxy, this many [default: all].
+    pub tail: Option<u32>,
+    /// Only lines since this time (RFC 3339).
+    pub since: Option<String>,
+    /// Only lines up to this time (RFC 3339).
+    pub until: Option<String>,
+    /// Only lines that match this regular expression; `tail` counts only these.
+    pub grep: Option<String>,
+    /// Ignore case in `grep`.
+    pub ignore_case: bool,
+    /// Only lines whose field has this value, for example `status=502`; several with commas between
+    /// them.
+    pub r#where: Option<String>,
+    /// The last `offset` of each proxy, to resume after a disconnect, for example `p1=512,p2=0`.
+    pub after: Option<String>,
+}
+
+/// A line of an access log, a notice, an error, or only the position of a followed stream.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+pub struct AccessLogLine {
+    /// The end of the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Time>,
+    /// The proxy.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub proxy: String,
+    /// The position after it in that proxy's log, for `?after=`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<u64>,
+    /// The line as the proxy wrote it: a JSON object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<String>,
+    /// Why the result is incomplete, for example that a proxy did not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// A notice, for example that lines were dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
