@@ -26,6 +26,7 @@ use crate::auth::signer::Signer;
 use crate::clock::SharedClock;
 use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError, ReadError, View};
 use crate::limits::API_STREAMS_MAX;
+use crate::model::certificate::AcmeConfig;
 use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
@@ -84,6 +85,8 @@ pub struct ContextParts {
     pub files: Option<ArtifactStore>,
     /// Recent status reports of proxies.
     pub proxies: ProxyReports,
+    /// This server's ACME settings; none if it orders no certificates.
+    pub acme: Option<Arc<AcmeConfig>>,
     /// Exported at `/metrics`.
     pub metrics: Metrics,
     /// Update gauges of `metrics` on each scrape.
@@ -127,6 +130,7 @@ impl ContextParts {
             rates: ApiRateLimiter::default(),
             upgrades: None,
             agents,
+            acme: None,
             history: None,
             files: None,
             proxies: ProxyReports::default(),

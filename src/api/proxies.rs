@@ -1,24 +1,27 @@
 //! `/v1/proxies` and `/v1/certificates`: the status of proxies, and the certificates that they
 //! share.
 
+pub(crate) mod certificate_rows;
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
+use self::certificate_rows::{exclusion_text, hidden_names, row, rows};
 use super::audit::details::{AuditDetails, texts};
-use super::context::{Context, Indexed};
+use super::context::{Context, Indexed, blocking};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBody};
 use super::guard::Caller;
 use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::job::ExposedPort;
-use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow};
+use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow, RetriedOrders, RetryOrders};
 use super::view::query::{Read, WriteHeaders};
 use super::view::time::Time;
 use crate::limits::CERTIFICATE_BYTES_MAX;
-use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure};
+use crate::model::certificate::CertificateOrigin;
 use crate::model::expose::HostPattern;
 use crate::model::name::JobId;
 use crate::model::proxy::ProxyStatus;
@@ -30,6 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(list_certificates, Read, Proxy, Cluster),
     route!(add_certificate, Write, Proxy, Cluster),
     route!(remove_certificate, Write, Proxy, Cluster),
+    route!(retry_certificates, Write, Proxy, Cluster),
 ];
 
 /// The names of the proxy ports that route by host name.
@@ -80,26 +84,6 @@ pub(super) fn add_port_problems(exposed: &mut [ExposedPort], id: &JobId, proxies
     }
 }
 
-fn row(one: &Certificate) -> CertificateRow {
-    CertificateRow {
-        hosts: one.hosts.iter().map(ToString::to_string).collect(),
-        origin: one.origin.as_str().to_owned(),
-        valid_until: Some(one.valid_until.into()),
-        problem: None,
-        again_at: None,
-    }
-}
-
-fn failure_row(failure: &IssuanceFailure) -> CertificateRow {
-    CertificateRow {
-        hosts: vec![failure.host.to_string()],
-        origin: CertificateOrigin::Acme.as_str().to_owned(),
-        valid_until: None,
-        problem: Some(failure.reason.clone()),
-        again_at: Some(failure.again_at.into()),
-    }
-}
-
 /// The certificates that operators have brought or authorities have signed by ACME, and the host names for
 /// which an authority has not signed. For all others, proxies show one of the cluster's own authority.
 #[utoipa::path(
@@ -111,9 +95,8 @@ pub(super) async fn list_certificates(
     Params(query): Params<Read>,
 ) -> Result<Indexed<Page<CertificateRow>>, Problem> {
     let view = context.view(query.consistency).await?;
-    let certificates = view.state.certificates();
-    let rows = certificates.all().map(|one| row(one));
-    let items = rows.chain(certificates.failures().map(failure_row)).collect();
+    let (state, acme, now) = (view.state, context.acme.clone(), context.clock.now());
+    let items = blocking(&context, move || rows(&state, acme.as_deref(), now)).await?;
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 
@@ -144,13 +127,16 @@ pub(super) async fn add_certificate(
             "the certificate has expired: it was valid until {until}"
         )));
     }
-    let answer = row(&certificate);
+    let state = context.newest().await?.state;
+    let now = context.clock.now();
+    let warnings = hidden_names(state.certificates(), &certificate, now);
+    let answer = CertificateRow { warnings, ..row(&certificate, now) };
     let change = CertificateChange::Put(certificate);
     context.propose(key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(Json(answer))
 }
 
-/// Removes a certificate by its first host name.
+/// Removes a certificate by its first host name, and the ACME order for that name.
 #[utoipa::path(
     delete, path = "/v1/certificates/{host}", tag = "proxies",
     params(("host" = String, Path, description = "The certificate's first host name"), WriteHeaders),
@@ -167,15 +153,56 @@ pub(super) async fn remove_certificate(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Ends the pause after failed ACME orders. Returns before the next attempt has a result.
+#[utoipa::path(
+    post, path = "/v1/certificate-orders/retry", tag = "proxies", params(RetryOrders, WriteHeaders),
+    responses((status = 200, body = RetriedOrders)),
+)]
+pub(super) async fn retry_certificates(
+    State(context): State<Context>,
+    Params(query): Params<RetryOrders>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<Json<RetriedOrders>, Problem> {
+    let host = query.host.map(|host| host.parse::<HostPattern>()).transpose();
+    let host = host.map_err(|error| Problem::invalid(format!("host: {error}")))?;
+    let Some(config) = &context.acme else {
+        return Err(Problem::invalid(
+            "ACME is off; start all servers with --acme, without --insecure",
+        ));
+    };
+    let state = context.newest().await?.state;
+    let (table, now) = (state.certificates(), context.clock.now());
+    let mut names = state.acme_names(config, now);
+    if let Some(host) = &host {
+        if let Some(why) = config.exclusion(host) {
+            return Err(Problem::invalid(format!("{host}: {}", exclusion_text(why))));
+        }
+        names.retain(|name| *name == host && table.is_waiting(name, now));
+        if names.is_empty() {
+            return Err(Problem::not_found("certificate order", host));
+        }
+    } else {
+        names.retain(|name| table.failure(name).is_some());
+    }
+    let hosts = names.iter().map(ToString::to_string).collect();
+    let change = CertificateChange::ClearFailures(host);
+    context.propose(key, Command::ChangeCertificates(Box::new(change))).await?;
+    Ok(Json(RetriedOrders { hosts }))
+}
+
 impl AuditDetails for CertificateChange {
     fn audit_details(&self) -> Value {
         match self {
             Self::Put(new) => {
                 json!({ "hosts": texts(&new.hosts), "expires_at": Time(new.valid_until) })
             }
-            Self::Remove(_) | Self::SetAccount(_) | Self::SetAnswers(_) | Self::Failed(_) => {
-                Value::Null
-            }
+            Self::ClearFailures(host) => json!({ "host": host }),
+            Self::Remove(_)
+            | Self::SetAccount(_)
+            | Self::SetAnswers(_)
+            | Self::Failed(_)
+            | Self::SetOrder(..)
+            | Self::SetDirectory(_) => Value::Null,
         }
     }
 }

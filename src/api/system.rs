@@ -54,6 +54,15 @@ pub(super) async fn read_metrics(
         let now = context.consensus.state_time();
         context.gauges.refresh_and_read(&context.metrics, (&state, now), || {
             refresh(&context, &state);
+            if let Some(acme) = &context.acme {
+                let now = context.clock.now();
+                crate::proxies::certificate_rows::export_gauges(
+                    &context.metrics,
+                    &state,
+                    acme,
+                    now,
+                );
+            }
             context.metrics.render()
         })
     })

@@ -8,6 +8,7 @@ use orch_env::{clock, disk, fault, net};
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 
+pub mod acme;
 pub mod agent;
 pub mod authority;
 pub mod claims;

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::acme_flags::AcmeFlags;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
 use super::proxy_flags::HostedProxyFlags;
-use super::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
+use super::secure_flags::{JoinFlags, SecureFlags};
 use super::zk_flags::ZkFlags;
 use crate::auth;
 use crate::auth::secret::JoinSecretError;
@@ -651,7 +652,7 @@ impl ServerFlags {
         let node: NodeName =
             own_name(self.name.as_ref().and_then(|name| name.as_str().parse().ok()))?;
         let proxy = self.node.proxy.part(&node, &self.data_dir, vec![local(rpc_addr)], None)?;
-        let acme = self.acme.config();
+        let acme = self.acme.config()?;
         let server = ServerPart {
             api_addr,
             rpc_addr,

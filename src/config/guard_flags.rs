@@ -143,7 +143,7 @@ impl AuditFlags {
     }
 }
 
-fn read<T>(
+pub(super) fn read<T>(
     flag: &'static str,
     path: Option<&PathBuf>,
     parse: impl Fn(&str) -> Result<T, &'static str>,

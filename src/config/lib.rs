@@ -8,6 +8,7 @@ use orch_env::{clock, net};
 use orch_model::{self as model, limits};
 use orch_zookeeper as zookeeper;
 
+mod acme_flags;
 mod bench_flags;
 mod bench_runner;
 mod file;
@@ -21,6 +22,7 @@ mod secure_flags;
 mod show;
 mod zk_flags;
 
+pub use self::acme_flags::AcmeFlags;
 pub use self::bench_flags::{BenchArgs, BenchVerb, PartArg, WorkloadArg};
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
@@ -33,6 +35,6 @@ pub use self::log_flags::LogFlags;
 pub use self::marathon_flags::MarathonFlags;
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};
 pub use self::runner::{ProcessFailure, ProcessRunner, RELOADED, StopSignals};
-pub use self::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
+pub use self::secure_flags::{JoinFlags, SecureFlags};
 pub use self::show::{EffectiveSetting, SettingSource, effective};
 pub use self::zk_flags::ZkFlags;

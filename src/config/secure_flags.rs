@@ -10,7 +10,6 @@ use crate::auth::config::{Config, WebFiles};
 use crate::auth::keys::KeyFiles;
 use crate::auth::secret::JoinSecret;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
-use crate::model::certificate::AcmeConfig;
 
 /// How a host joins: of `orch server` and `orch agent`.
 #[derive(Debug, Clone, Args)]
@@ -103,40 +102,6 @@ pub struct SecureFlags {
     #[arg(long, env = "ORCH_ACCEPT_INSECURE", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub accept_insecure: bool,
-}
-
-/// Certificates of services by ACME.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Certificates of services")]
-pub struct AcmeFlags {
-    /// Get certificates for the host names of services by ACME, from Let's Encrypt or --acme-directory
-    #[arg(long, env = "ORCH_ACME", num_args = 0..=1, default_missing_value = "true",
-          default_value = "false", require_equals = true, value_name = "BOOL")]
-    pub acme: bool,
-    /// Where the authority writes if something is wrong
-    #[arg(long, env = "ORCH_ACME_EMAIL", value_name = "ADDRESS", default_value = "")]
-    pub acme_email: String,
-    /// Directory of the authority
-    #[arg(
-        long,
-        env = "ORCH_ACME_DIRECTORY",
-        value_name = "URL",
-        default_value = "https://acme-v02.api.letsencrypt.org/directory"
-    )]
-    pub acme_directory: String,
-    /// Certificate that signed the authority's own server (PEM) [default: those that this host trusts]
-    #[arg(long, env = "ORCH_ACME_CA", value_name = "FILE")]
-    pub acme_ca: Option<PathBuf>,
-}
-
-impl AcmeFlags {
-    pub(super) fn config(&self) -> Option<AcmeConfig> {
-        self.acme.then(|| AcmeConfig {
-            directory: self.acme_directory.clone(),
-            email: self.acme_email.clone(),
-            roots: self.acme_ca.clone(),
-        })
-    }
 }
 
 impl SecureFlags {

@@ -6,7 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::access::KeyId;
 use super::expose::HostPattern;
-use super::time::Timestamp;
+use super::time::{Millis, Timestamp};
+
+/// Domains of authorities that only sign public names. Any other may be a private one.
+const PUBLIC_AUTHORITIES: &str =
+    "letsencrypt.org zerossl.com pki.goog ssl.com buypass.com actalis.com harica.gr";
+/// Domains that are reserved, or in common use for private networks.
+const INTERNAL_DOMAINS: &str = "alt arpa consul corp example home internal intranet invalid lan \
+    local localdomain localhost mesos onion orch private svc test";
 
 /// A certificate of host names, with its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +89,17 @@ pub struct IssuanceFailure {
     pub again_at: Timestamp,
 }
 
+/// An open order at the ACME authority.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcmeOrder {
+    /// Where the authority has it.
+    pub url: String,
+    /// The private key of its certificate, sealed by the keyring.
+    pub sealed_key: RawBytes,
+    /// The token of its challenge and the response, while that is published.
+    pub challenge: Option<(String, String)>,
+}
+
 /// The ACME authority that issues certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeConfig {
@@ -91,4 +109,90 @@ pub struct AcmeConfig {
     pub email: String,
     /// The certificate of the authority behind that server (PEM) [default: those that the host trusts].
     pub roots: Option<PathBuf>,
+    /// The key ID and the HMAC key for external account binding.
+    pub binding: Option<(String, RawBytes)>,
+    /// Without it, no wildcards are ordered.
+    pub dns: Option<DnsWebhook>,
+}
+
+/// A receiver that sets the DNS records of challenges.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DnsWebhook {
+    /// The URL before `/present` and `/cleanup`.
+    pub url: String,
+    /// User and password for basic authentication.
+    pub login: Option<(String, String)>,
+    /// Time for a record to reach all name servers.
+    pub wait: Millis,
+}
+
+impl std::fmt::Debug for DnsWebhook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DnsWebhook").finish_non_exhaustive()
+    }
+}
+
+/// Why no certificate is ordered for a host name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AcmeExclusion {
+    /// An IP address: clients send none in their handshake.
+    Address,
+    /// A name without a dot, or a reserved one at a public authority.
+    Internal,
+    /// A wildcard, without a DNS webhook.
+    Wildcard,
+}
+
+impl AcmeConfig {
+    /// Why a host name is not ordered from this authority.
+    pub fn exclusion(&self, host: &HostPattern) -> Option<AcmeExclusion> {
+        let name = host.as_str();
+        let is_public = || {
+            let server = self.directory.split(['/', ':']).nth(3).unwrap_or_default();
+            is_in_domains(&server.to_ascii_lowercase(), PUBLIC_AUTHORITIES)
+        };
+        if name.parse::<std::net::Ipv4Addr>().is_ok() {
+            Some(AcmeExclusion::Address)
+        } else if !name.contains('.') || (is_in_domains(name, INTERNAL_DOMAINS) && is_public()) {
+            Some(AcmeExclusion::Internal)
+        } else {
+            (host.domain().is_some() && self.dns.is_none()).then_some(AcmeExclusion::Wildcard)
+        }
+    }
+}
+
+fn is_in_domains(name: &str, domains: &str) -> bool {
+    domains
+        .split(' ')
+        .filter_map(|domain| name.strip_suffix(domain))
+        .any(|rest| rest.ends_with('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::AcmeExclusion::{Address, Internal, Wildcard};
+    use super::*;
+
+    #[test]
+    fn internal_names_are_only_ordered_from_private_authorities() {
+        let servers = ["acme-v02.api.letsencrypt.org:443", "ca.myssl.com"];
+        let configs = servers.map(|server| AcmeConfig {
+            directory: format!("https://{server}/directory"),
+            email: String::new(),
+            roots: None,
+            binding: None,
+            dns: None,
+        });
+        for (host, expected) in [
+            ("internal.shop.org", [None, None]),
+            ("shop.internal", [Some(Internal), None]),
+            ("nas.home.arpa", [Some(Internal), None]),
+            ("shop", [Some(Internal); 2]),
+            ("10.1.2.3", [Some(Address); 2]),
+            ("*.shop.org", [Some(Wildcard); 2]),
+        ] {
+            let found = configs.each_ref().map(|config| config.exclusion(&host.parse().unwrap()));
+            assert_eq!(found, expected, "{host}");
+        }
+    }
 }

@@ -152,7 +152,8 @@ impl Server {
         supervisor.spawn(KeyLoader(vault.clone()));
         supervisor.spawn(server::Webhooks(vault.clone()));
         supervisor.spawn(zkserver::import::LiveMigration(consensus.clone()));
-        if let Some((config, signer)) = part.acme.zip(signer.clone()) {
+        let acme = part.acme.filter(|_| signer.is_some());
+        if let Some((config, signer)) = acme.clone().zip(signer.clone()) {
             supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
         }
         let (config, env) = (&part.audit, consensus.env());
@@ -209,6 +210,7 @@ impl Server {
         context.history = Some(history);
         context.files = Some(files);
         context.proxies = proxy_reports;
+        context.acme = acme.map(Arc::new);
         context.rates = rates.clone();
         context.upgrades = part.allow_upgrade.then(|| upgrades(&data_dir, clock.random(), stop));
         context.stop = listeners.clone();

@@ -1,4 +1,4 @@
-//! Certificates of services, which all proxies share, and the leader's ACME account and challenges.
+//! Certificates of services, which all proxies share, and the ACME account, orders and challenges.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,21 +6,29 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::SECOND;
+use super::format::{SECOND, THIRD};
 use super::table::{Change, Table};
 use super::{AccessEvent, ApplyContext, Event, Rejected, RejectedCode, Reply, State};
-use crate::limits::{ACME_ANSWERS_MAX, CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX};
+use crate::limits::{
+    ACME_ANSWERS_MAX, ACME_ORDER_BYTES_MAX, CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX,
+};
 use crate::model::access::KeyId;
-use crate::model::certificate::{AcmeAccount, Certificate, IssuanceFailure};
+use crate::model::certificate::{
+    AcmeAccount, AcmeConfig, AcmeOrder, Certificate, CertificateOrigin, IssuanceFailure,
+};
 use crate::model::expose::HostPattern;
+use crate::model::time::Timestamp;
 use crate::model::work;
+
+/// The work of visiting or removing one row.
+const ROW_WORK: u64 = 300;
 
 /// A change of the certificates of services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CertificateChange {
     /// Adds one, or replaces the one with the same first host name.
     Put(Certificate),
-    /// Removes the one whose first host name this is.
+    /// Removes the one whose first host name this is; from format 3 on, also its order and failure.
     Remove(HostPattern),
     /// Records the ACME account.
     SetAccount(AcmeAccount),
@@ -28,6 +36,13 @@ pub enum CertificateChange {
     SetAnswers(Vec<(String, String)>),
     /// An authority has not issued a certificate.
     Failed(IssuanceFailure),
+    /// Stores or removes the open order of a host name.
+    SetOrder(HostPattern, Option<AcmeOrder>),
+    /// Removes the failure of a host name, or all, and so ends the pause before the next attempt.
+    ClearFailures(Option<HostPattern>),
+    /// Records the authority to order from. Another one's orders and failures are removed, and its
+    /// certificates are due for replacement.
+    SetDirectory(String),
 }
 
 impl Change for CertificateChange {
@@ -36,11 +51,26 @@ impl Change for CertificateChange {
     }
 
     fn format(&self) -> u32 {
-        SECOND
+        match self {
+            Self::Put(_)
+            | Self::Remove(_)
+            | Self::SetAccount(_)
+            | Self::SetAnswers(_)
+            | Self::Failed(_) => SECOND,
+            Self::SetOrder(..) | Self::ClearFailures(_) | Self::SetDirectory(_) => THIRD,
+        }
     }
 
-    fn base_work(&self, _: &State) -> u64 {
-        work::of(self)
+    fn base_work(&self, state: &State) -> u64 {
+        let table = &state.certificates;
+        let rows = match self {
+            Self::SetDirectory(_) => {
+                table.by_host.len() + table.orders.len() + table.failures.len()
+            }
+            Self::ClearFailures(None) => table.failures.len(),
+            _ => 0,
+        };
+        work::of(self) + rows as u64 * ROW_WORK
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
@@ -55,6 +85,11 @@ pub struct CertificateTable {
     account: Option<Arc<AcmeAccount>>,
     answers: OrdMap<String, String>,
     failures: OrdMap<HostPattern, IssuanceFailure>,
+    orders: OrdMap<HostPattern, AcmeOrder>,
+    /// The directory of the authority to order from; none below format 3.
+    directory: Option<String>,
+    /// The directories of the certificates that another authority has issued.
+    former: OrdMap<HostPattern, String>,
 }
 
 /// The host names of some certificates.
@@ -96,6 +131,9 @@ pub(super) enum CertificateRow {
     Account(Arc<AcmeAccount>),
     Answer(String, String),
     Failure(IssuanceFailure),
+    Order(HostPattern, AcmeOrder),
+    /// The directory that a certificate is from; without a host name, the one to order from.
+    Directory(Option<HostPattern>, String),
 }
 
 impl CertificateTable {
@@ -124,11 +162,92 @@ impl CertificateTable {
         self.failures.get(host)
     }
 
+    /// The certificate whose first host name this is.
+    pub fn get(&self, host: &HostPattern) -> Option<&Arc<Certificate>> {
+        self.by_host.get(host)
+    }
+
+    /// The same, if the current ACME authority has issued it.
+    pub fn renewable(&self, host: &HostPattern) -> Option<&Arc<Certificate>> {
+        self.get(host)
+            .filter(|one| one.origin == CertificateOrigin::Acme && !self.former.contains_key(host))
+    }
+
+    /// Whether one of [`State::acme_names`] lacks its certificate, or its renewal has begun.
+    pub fn is_waiting(&self, host: &HostPattern, now: Timestamp) -> bool {
+        self.orders.contains_key(host)
+            || self.failures.contains_key(host)
+            || self.renewable(host).is_none_or(|one| one.valid_until <= now)
+    }
+
+    /// The open orders.
+    pub fn orders(&self) -> impl Iterator<Item = (&HostPattern, &AcmeOrder)> {
+        self.orders.iter()
+    }
+
+    /// The open order of a host name.
+    pub fn order(&self, host: &HostPattern) -> Option<&AcmeOrder> {
+        self.orders.get(host)
+    }
+
+    /// The directory of the authority to order from, once a leader has recorded it.
+    pub fn directory(&self) -> Option<&str> {
+        self.directory.as_deref()
+    }
+
+    /// The same, or the account's: format 2 only has that.
+    fn used_directory(&self) -> Option<String> {
+        self.directory.clone().or_else(|| self.account.as_ref().map(|one| one.directory.clone()))
+    }
+
+    fn set_directory(&mut self, new: &str) {
+        let old = self.used_directory();
+        self.directory = Some(new.to_owned());
+        let Some(old) = old.filter(|old| old != new) else { return };
+        let ordered = self.by_host.iter().filter(|(_, one)| one.origin == CertificateOrigin::Acme);
+        let sources =
+            ordered.map(|(host, _)| (host.clone(), self.former.get(host).unwrap_or(&old).clone()));
+        self.former = sources.filter(|(_, source)| source != new).collect();
+        self.orders.clear();
+        self.failures.clear();
+    }
+
     fn put(&mut self, one: Arc<Certificate>) {
         if let Some(host) = one.hosts.first() {
             self.failures.remove(host);
+            self.former.remove(host);
+            // An order that an operator's certificate overtakes may have a challenge to withdraw.
+            if one.origin == CertificateOrigin::Acme {
+                self.orders.remove(host);
+            }
             self.by_host.insert(host.clone(), one);
         }
+    }
+}
+
+impl State {
+    /// The host names of active jobs that allow ACME.
+    pub fn acme_candidates(&self) -> BTreeSet<&HostPattern> {
+        let jobs = self.jobs().filter(|(_, job)| job.active());
+        let exposed = jobs.flat_map(|(_, job)| job.spec().expose.values());
+        exposed.filter(|one| one.is_routed_by_name()).flat_map(|one| one.acme_hosts()).collect()
+    }
+
+    /// Those of them for which certificates are ordered and renewed: all that the authority can
+    /// sign, and that neither an operator's certificate nor an ordered wildcard serves.
+    pub fn acme_names(&self, config: &AcmeConfig, now: Timestamp) -> BTreeSet<&HostPattern> {
+        let table = &self.certificates;
+        let valid = || table.all().filter(|one| now < one.valid_until);
+        let given: CoveredHosts<'_> =
+            valid().filter(|one| one.origin == CertificateOrigin::Given).collect();
+        let mut names = self.acme_candidates();
+        names.retain(|host| config.exclusion(host).is_none() && !given.has(host));
+        let renewed: CoveredHosts<'_> = valid()
+            .filter(|one| one.hosts.first().is_some_and(|host| names.contains(host)))
+            .collect();
+        // A name's own certificate hides a wildcard, so it has to be kept current.
+        names.retain(|host| table.get(host).is_some() || !renewed.has(host));
+        names
     }
 }
 
@@ -142,7 +261,14 @@ impl Table for CertificateTable {
         let answers =
             answers.map(|(token, text)| CertificateRow::Answer(token.clone(), text.clone()));
         let failures = self.failures.values().cloned().map(CertificateRow::Failure);
-        certificates.chain(account).chain(answers).chain(failures)
+        let orders =
+            self.orders.iter().map(|(host, one)| CertificateRow::Order(host.clone(), one.clone()));
+        let directory = self.directory.clone().map(|url| CertificateRow::Directory(None, url));
+        let former = self.former.iter();
+        let former =
+            former.map(|(host, url)| CertificateRow::Directory(Some(host.clone()), url.clone()));
+        let rows = certificates.chain(account).chain(answers).chain(failures);
+        rows.chain(orders).chain(directory).chain(former)
     }
 
     fn put_row(&mut self, row: CertificateRow) {
@@ -150,6 +276,9 @@ impl Table for CertificateTable {
             CertificateRow::Certificate(one) => self.put(one),
             CertificateRow::Account(account) => self.account = Some(account),
             CertificateRow::Answer(token, text) => drop(self.answers.insert(token, text)),
+            CertificateRow::Order(host, order) => drop(self.orders.insert(host, order)),
+            CertificateRow::Directory(None, url) => self.directory = Some(url),
+            CertificateRow::Directory(Some(host), url) => drop(self.former.insert(host, url)),
             CertificateRow::Failure(failure) => {
                 self.failures.insert(failure.host.clone(), failure);
             }
@@ -169,9 +298,19 @@ impl Table for CertificateTable {
     fn merge_current(&mut self, now: &State, _: bool) {
         let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
         let restored = std::mem::replace(self, now.certificates.clone());
+        let used = restored.used_directory();
+        if self.used_directory().is_none() && now.format() >= THIRD {
+            self.directory = restored.directory;
+        }
         for (host, one) in restored.by_host {
-            if one.sealed_by().is_none_or(|id| opens(&id)) {
-                self.by_host.entry(host).or_insert(one);
+            if one.sealed_by().is_none_or(|id| opens(&id)) && !self.by_host.contains_key(&host) {
+                if let Some(source) = restored.former.get(&host).or(used.as_ref())
+                    && one.origin == CertificateOrigin::Acme
+                    && self.directory.as_ref().is_some_and(|current| current != source)
+                {
+                    self.former.insert(host.clone(), source.clone());
+                }
+                self.by_host.insert(host, one);
             }
         }
         let account = restored.account.filter(|one| one.sealed.0.first_chunk().is_none_or(opens));
@@ -185,6 +324,7 @@ fn refused(code: RejectedCode, message: impl Into<String>) -> Result<Reply, Reje
 
 impl ApplyContext<'_> {
     fn change_certificates(&mut self, change: &CertificateChange) -> Result<Reply, Rejected> {
+        let keeps_orders = self.state.format() >= THIRD;
         let table = &mut self.state.certificates;
         let concerned = match change {
             CertificateChange::Put(one) => {
@@ -206,9 +346,12 @@ impl ApplyContext<'_> {
                 host.to_string()
             }
             CertificateChange::Remove(host) => {
-                if table.by_host.remove(host).is_none() {
+                let had_order = table.orders.remove(host).is_some();
+                let had_failed = keeps_orders && table.failures.remove(host).is_some();
+                if table.by_host.remove(host).is_none() && !had_order && !had_failed {
                     return Err(Rejected::not_found("certificate", host));
                 }
+                table.former.remove(host);
                 host.to_string()
             }
             CertificateChange::SetAccount(account) => {
@@ -225,6 +368,36 @@ impl ApplyContext<'_> {
                     let Some(first) = table.failures.keys().next().cloned() else { break };
                     table.failures.remove(&first);
                 }
+                return Ok(Reply::Done);
+            }
+            CertificateChange::SetOrder(host, Some(order)) => {
+                let challenge = order.challenge.as_ref().map_or(0, |one| one.0.len() + one.1.len());
+                if order.url.len() + order.sealed_key.0.len() + challenge > ACME_ORDER_BYTES_MAX {
+                    let message =
+                        format!("the order has more than {ACME_ORDER_BYTES_MAX} bytes, the limit");
+                    return refused(RejectedCode::TooLarge, message);
+                }
+                if !table.orders.contains_key(host) && table.orders.len() >= CERTIFICATES_MAX {
+                    let message = format!("there are {CERTIFICATES_MAX} orders, the limit");
+                    return refused(RejectedCode::TooLarge, message);
+                }
+                table.orders.insert(host.clone(), order.clone());
+                return Ok(Reply::Done);
+            }
+            CertificateChange::SetOrder(host, None) => {
+                table.orders.remove(host);
+                return Ok(Reply::Done);
+            }
+            CertificateChange::ClearFailures(Some(host)) => {
+                table.failures.remove(host);
+                host.to_string()
+            }
+            CertificateChange::ClearFailures(None) => {
+                table.failures.clear();
+                String::new()
+            }
+            CertificateChange::SetDirectory(directory) => {
+                table.set_directory(directory);
                 return Ok(Reply::Done);
             }
         };

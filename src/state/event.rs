@@ -270,7 +270,7 @@ pub enum AccessEvent {
     CertificateAdded,
     /// Proxies have lost the certificate for a host name.
     CertificateRemoved,
-    /// An ACME challenge for a host name has started or ended.
+    /// An ACME challenge for a host name has started or ended, or its order is retried or cancelled.
     CertificateAsked,
     /// A custom role was created or replaced.
     RoleWritten,

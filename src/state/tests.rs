@@ -1,6 +1,7 @@
 //! Determinism and refused commands.
 
 mod access;
+mod acme;
 mod bounds;
 mod expose;
 mod format_2;

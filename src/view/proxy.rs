@@ -1,7 +1,7 @@
 //! Proxies, and the certificates of services.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
@@ -39,12 +39,19 @@ pub struct ProxyPort {
 }
 
 /// A certificate of services, or why there is none for a host name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CertificateRow {
     /// Its host names; the first one names it.
     pub hosts: Vec<String>,
     /// `given` by an operator, or issued through `acme`.
     pub origin: String,
+    /// Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
+    /// `waiting`, `failed`, or `skipped` if it is not ordered.
+    #[serde(default)]
+    pub state: String,
+    /// The authority that has signed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
     /// Until when it is valid; absent: there is none yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<Time>,
@@ -54,4 +61,23 @@ pub struct CertificateRow {
     /// The time of the next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again_at: Option<Time>,
+    /// What needs an operator, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// Which ACME orders to retry.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct RetryOrders {
+    /// A host name [default: all whose order has failed].
+    pub host: Option<String>,
+}
+
+/// The ACME orders that are retried.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RetriedOrders {
+    /// Their host names.
+    pub hosts: Vec<String>,
 }

@@ -10,10 +10,14 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::model::expose::HostPattern;
-use crate::output::format::until;
+use crate::output::format::{age, or_dash, printable, until};
 use crate::output::{Cell, note};
 use crate::view::Page;
-use crate::view::proxy::CertificateRow;
+use crate::view::proxy::{CertificateRow, RetriedOrders, RetryOrders};
+use crate::view::query::Read;
+
+/// Warnings that `orch status` shows.
+const WARNINGS_SHOWN: usize = 5;
 
 /// Verbs of `orch certificate`.
 #[derive(Debug, Args)]
@@ -21,6 +25,7 @@ use crate::view::proxy::CertificateRow;
   orch certificate add shop.pem                       one file with chain and key
   orch certificate add fullchain.pem privkey.pem      as certbot writes them
   orch certificate ls                                 with those got by ACME, and what failed
+  orch certificate retry shop.example.org             after fixing its DNS record
   orch certificate rm shop.example.org
 All proxies use a new certificate within moments, without dropping a connection.")]
 pub(crate) struct CertificateArgs {
@@ -36,9 +41,15 @@ enum CertificateVerb {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// List certificates, and host names for which none could be got
+    /// List certificates, and host names that wait for one
     Ls,
-    /// Remove a certificate
+    /// Retry failed ACME orders now
+    Retry {
+        /// The host name [default: all whose order has failed]
+        #[arg(value_name = "HOST")]
+        host: Option<HostPattern>,
+    },
+    /// Remove a certificate, and the ACME order for its name
     Rm {
         /// Its first host name
         #[arg(value_name = "HOST")]
@@ -48,6 +59,24 @@ enum CertificateVerb {
 
 async fn list(context: &Context) -> Result<Vec<CertificateRow>, Failure> {
     Ok(context.client.json::<Page<CertificateRow>>(ApiCall::get(["certificates"])).await?.items)
+}
+
+/// Failed orders and expiring certificates, for `orch status`.
+pub(crate) async fn warnings(context: &Context) -> String {
+    let query = Read { consistency: context.consistency };
+    // The caller may lack the permission.
+    let page = context.client.json(ApiCall::get(["certificates"]).query(&query)).await;
+    let rows = page.map(|page: Page<CertificateRow>| page.items).unwrap_or_default();
+    let all: Vec<&String> = rows.iter().flat_map(|row| &row.warnings).collect();
+    let mut text = String::new();
+    for warning in all.iter().take(WARNINGS_SHOWN) {
+        text.push_str(&format!("\nwarning: {}", printable(warning)));
+    }
+    if all.len() > WARNINGS_SHOWN {
+        let more = all.len() - WARNINGS_SHOWN;
+        text.push_str(&format!("\n  and {more} more; see: orch certificate ls"));
+    }
+    if text.is_empty() { text } else { text + "\n" }
 }
 
 pub(crate) async fn run(args: CertificateArgs, context: &Context) -> Outcome {
@@ -74,6 +103,9 @@ pub(crate) async fn run(args: CertificateArgs, context: &Context) -> Outcome {
                 let ends = row.valid_until.map(|end| until(output.now, end)).unwrap_or_default();
                 format!("added a certificate for {}, which ends {ends}", row.hosts.join(", "))
             })?;
+            for warning in &row.warnings {
+                note(&format!("warning: {}", printable(warning)));
+            }
             let replaced = before.iter().filter(|old| old.hosts.first() == row.hosts.first());
             let lost = replaced.flat_map(|old| &old.hosts).filter(|host| !row.hosts.contains(host));
             for host in lost {
@@ -85,18 +117,38 @@ pub(crate) async fn run(args: CertificateArgs, context: &Context) -> Outcome {
         }
         CertificateVerb::Ls => {
             let rows = list(context).await?;
-            let headers = ["HOSTS", "ORIGIN", "ENDS", "PROBLEM"];
+            let headers = ["HOSTS", "ORIGIN", "STATE", "ISSUER", "ENDS", "PROBLEM"];
             let none = "no certificates; proxies show those of the cluster's authority";
             output.rows(&rows, &headers, none, |row| {
                 let again = row.again_at.map(|at| format!(" (again {})", until(output.now, at)));
-                let problem = row.problem.clone().map(|why| why + &again.unwrap_or_default());
+                let problem =
+                    row.problem.as_deref().map(|why| printable(why) + &again.unwrap_or_default());
+                let ends = row.valid_until.map(|end| {
+                    if output.now < end.0 {
+                        until(output.now, end)
+                    } else {
+                        format!("{} ago", age(output.now, end))
+                    }
+                });
                 let cells: Vec<Cell> = vec![
                     row.hosts.join(", ").into(),
                     row.origin.clone().into(),
-                    row.valid_until.map_or("-".to_owned(), |end| until(output.now, end)).into(),
+                    or_dash(row.state.clone()).into(),
+                    printable(row.issuer.as_deref().unwrap_or("-")).into(),
+                    or_dash(ends.unwrap_or_default()).into(),
                     problem.unwrap_or_else(|| "-".to_owned()).into(),
                 ];
                 cells
+            })?;
+        }
+        CertificateVerb::Retry { host } => {
+            let query = RetryOrders { host: host.map(|host| host.to_string()) };
+            let call = ApiCall::new(Method::POST, ["certificate-orders", "retry"]).query(&query);
+            let retried: RetriedOrders =
+                context.client.json(call.hint("orch certificate ls")).await?;
+            output.value(&retried, || match retried.hosts.join(", ").as_str() {
+                "" => "no order has failed".to_owned(),
+                hosts => format!("retrying {hosts}; see the result with: orch certificate ls"),
             })?;
         }
         CertificateVerb::Rm { host } => {

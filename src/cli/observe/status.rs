@@ -86,6 +86,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
         let text = marathon_warnings(&status, output)
             + &exceptions(args, context).await
+            + &crate::cluster::certificate::warnings(context).await
             + &controller_errors(context).await;
         if !text.is_empty() {
             output.text(&text)?;

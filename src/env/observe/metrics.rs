@@ -109,6 +109,8 @@ pub struct MetricValues {
     pub series_bytes: IntGauge,
     /// When certificates expire, by kind and name.
     pub certificate_expiry: IntGaugeVec,
+    /// Failed attempts of each host name that waits for a certificate.
+    pub acme_failed_attempts: IntGaugeVec,
     /// Rows of the audit log that are lost, by destination.
     pub audit_lost: IntCounterVec,
     /// Rows of the audit log that are not delivered to a receiver yet.
@@ -316,6 +318,12 @@ impl Metrics {
                 "When a certificate expires, in seconds since 1970. Of agents and proxies, the newest \
                  that this server has seen: use max by (kind, name)",
                 &["kind", "name"],
+            )?,
+            acme_failed_attempts: gauges(
+                "orch_acme_failed_attempts",
+                "Failed attempts in a row, for each host name that waits for a certificate or its \
+                 renewal. All servers export the same value: use max, not sum",
+                &["host"],
             )?,
             controller_errors: counters(
                 "orch_controller_errors_total",

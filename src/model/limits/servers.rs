@@ -175,6 +175,12 @@ pub const CERTIFICATES_MAX: usize = 10_000;
 pub const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 /// Answers to authorities that ask whose a host name is. Internal.
 pub const ACME_ANSWERS_MAX: usize = 64;
+/// ACME orders that the leader works on at the same time; further ones wait.
+pub const ACME_ORDERS_MAX: usize = 4;
+/// Failed attempts after which an ACME order is replaced by a new one.
+pub const ACME_ORDER_ATTEMPTS_MAX: u32 = 16;
+/// Bytes of a stored ACME order. Internal.
+pub const ACME_ORDER_BYTES_MAX: usize = 4096;
 /// Proxies that a server remembers.
 pub const PROXIES_MAX: usize = 20_000;
 /// Bytes of the access log of one proxy; beyond that, the job with the largest log loses its oldest

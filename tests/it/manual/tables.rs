@@ -168,6 +168,7 @@ fn metrics() -> String {
     metrics.audit_undelivered.with_label_values(&["x"]).set(1);
     metrics.count_caller("x", "x");
     for gauges in [
+        &metrics.acme_failed_attempts,
         &metrics.scheduler_pending,
         &metrics.allocations,
         &metrics.nodes,

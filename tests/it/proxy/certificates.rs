@@ -105,6 +105,16 @@ impl Pebble {
         own: LoopbackAddress,
         proxy: LoopbackAddress,
     ) -> Self {
+        Self::with_binding(directory, own, proxy, None)
+    }
+
+    /// With `hmac_key`, it requires the external account `kid-1`.
+    pub fn with_binding(
+        directory: &std::path::Path,
+        own: LoopbackAddress,
+        proxy: LoopbackAddress,
+        hmac_key: Option<&str>,
+    ) -> Self {
         let write = |name: &str, text: &str| {
             let path = directory.join(name);
             fs::write(&path, text).unwrap();
@@ -117,7 +127,8 @@ impl Pebble {
             "listenAddress": own.port(14_000).to_string(),
             "managementListenAddress": own.port(15_000).to_string(),
             "certificate": certificate, "privateKey": key, "httpPort": 80, "tlsPort": 443,
-            "ocspResponderURL": "", "externalAccountBindingRequired": false,
+            "ocspResponderURL": "", "externalAccountBindingRequired": hmac_key.is_some(),
+            "externalAccountMACKeys": hmac_key.map(|key| serde_json::json!({ "kid-1": key })),
         }});
         let config = write("pebble.json", &config.to_string());
         let names = own.port(8053).to_string();
@@ -185,7 +196,7 @@ fn an_authority_signs_once_for_all_proxies() {
             issuer if issuer.contains("Pebble") => Ok(()),
             issuer => Err(issuer),
         });
-        // A pattern can't be asked for: the cluster's own authority signs.
+        // A wildcard needs a DNS webhook: the cluster's own authority signs.
         assert!(issuer(proxy, "a.more.example").contains("orch authority"));
     }
 }

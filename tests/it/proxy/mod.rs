@@ -1,10 +1,13 @@
 //! Traffic through proxies.
 
 mod access_log;
+mod acme;
+mod acme_mock;
 mod bad_clients;
 pub mod certificates;
 mod load;
 mod protocols;
+mod rules;
 mod shares;
 
 use std::net::SocketAddr;

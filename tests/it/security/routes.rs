@@ -154,6 +154,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
         &[
             "DELETE /v1/certificates/{host}",
             "DELETE /v1/nodes/{name}",
+            "POST /v1/certificate-orders/retry",
             "POST /v1/certificates",
             "POST /v1/nodes/{name}/drain",
             "POST /v1/nodes/{name}/eligibility",

@@ -2,37 +2,113 @@
 //! and without redirects.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Request, Response};
+use http::header::RETRY_AFTER;
+use http::response::Parts;
+use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
+use serde_json::Value;
 
-use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules, SharedEgress};
+use crate::clock::SharedClock;
+use crate::env::Env;
+use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules};
+use crate::model::time::{Millis, Timestamp};
 
 /// The largest response is a certificate chain. Internal.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-pub(super) struct AcmeTransport(Arc<EgressClient>);
+/// What the library does not report of a response.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LastResponse {
+    /// 0 if the request got no response.
+    pub(super) status: u16,
+    pub(super) retry_after: Option<Millis>,
+}
+
+/// For one sequence of requests. Clones share their state.
+#[derive(Clone)]
+pub(super) struct AcmeTransport {
+    client: Arc<EgressClient>,
+    clock: SharedClock,
+    last: Arc<Mutex<LastResponse>>,
+}
 
 impl AcmeTransport {
     /// Trusts the certificate in the file `root`, or else the authorities of the host.
-    pub(super) fn new(egress: &SharedEgress, root: Option<&Path>) -> Result<Self, BoxError> {
+    pub(super) fn new(env: &Env, root: Option<&Path>) -> Result<Self, BoxError> {
         let mut rules = EgressRules::new(EgressRoute::Direct);
+        rules.sends_user_agent = true;
         if let Some(path) = root {
             let mut roots = RootCertStore::empty();
             roots.add(CertificateDer::from_pem_file(path)?)?;
             rules.tls =
                 Some(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
         }
-        Ok(Self(Arc::new(EgressClient::new(egress, rules))))
+        let client = Arc::new(EgressClient::new(&env.egress, rules));
+        Ok(Self { client, clock: env.clock.clone(), last: Arc::default() })
+    }
+
+    pub(super) fn last_response(&self) -> LastResponse {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, last: LastResponse) {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
+    }
+
+    /// Reads a resource that needs no account.
+    pub(super) async fn get(&self, url: &str) -> Result<Value, BoxError> {
+        let (_, body) = self.send(EgressRequest::get(url)).await?;
+        Ok(serde_json::from_slice(&body)?)
+    }
+
+    async fn send(&self, request: EgressRequest) -> Result<(Parts, Bytes), BoxError> {
+        self.record(LastResponse::default());
+        if !request.url.starts_with("https://") {
+            return Err("the authority's URL has no TLS; use https://".into());
+        }
+        let is_post = request.method == Method::POST;
+        let mut response = self.client.send(request.timeout(REQUEST_TIMEOUT)).await?;
+        let body = Bytes::from(response.body(RESPONSE_BYTES_MAX).await?);
+        let status = response.status();
+        let asked = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        let retry_after = asked.and_then(|text| parse_retry_after(text, self.clock.now()));
+        self.record(LastResponse { status: status.as_u16(), retry_after });
+        // The library reports any other error page as a syntax error.
+        let is_problem =
+            || serde_json::from_slice::<Value>(&body).is_ok_and(|one| one["type"].is_string());
+        let is_readable = status.is_success() || (is_post && is_problem());
+        if !is_readable {
+            return Err(format!("the authority answered {status}").into());
+        }
+        let (mut parts, ()) = Response::new(()).into_parts();
+        (parts.status, parts.headers) = (status, response.headers().clone());
+        // The library panics on a very large value.
+        parts.headers.remove(RETRY_AFTER);
+        Ok((parts, body))
+    }
+
+    async fn forward(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Result<BytesResponse, BoxError> {
+        let (head, body) = request.into_parts();
+        let mut request = EgressRequest::new(head.method, head.uri.to_string());
+        request.headers = head.headers;
+        request.body = Some(body.collect().await?.to_bytes()).filter(|body| !body.is_empty());
+        let (parts, body) = self.send(request).await?;
+        Ok(BytesResponse { parts, body: Box::new(body) })
     }
 }
 
@@ -41,27 +117,29 @@ impl HttpClient for AcmeTransport {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
-        let client = self.0.clone();
-        Box::pin(async move { send(&client, request).await.map_err(Error::Other) })
+        let transport = self.clone();
+        Box::pin(async move { transport.forward(request).await.map_err(Error::Other) })
     }
 }
 
-async fn send(
-    client: &EgressClient,
-    request: Request<BodyWrapper<Bytes>>,
-) -> Result<BytesResponse, BoxError> {
-    let (head, body) = request.into_parts();
-    match head.uri.scheme_str() {
-        Some("https") => {}
-        Some(other) => return Err(format!("unsupported scheme {other}").into()),
-        None => return Err("missing scheme".into()),
+/// Reads seconds or a date (RFC 9110, 10.2.3).
+fn parse_retry_after(text: &str, now: Timestamp) -> Option<Millis> {
+    if let Ok(seconds) = text.parse::<u64>() {
+        return Some(Millis(seconds.saturating_mul(1000)));
     }
-    let mut request = EgressRequest::new(head.method, head.uri.to_string());
-    request.headers = head.headers;
-    request.body = Some(body.collect().await?.to_bytes()).filter(|body| !body.is_empty());
-    let mut response = client.send(request).await?;
-    let body = Bytes::from(response.body(RESPONSE_BYTES_MAX).await?);
-    let (mut parts, ()) = Response::new(()).into_parts();
-    (parts.status, parts.headers) = (response.status(), response.headers().clone());
-    Ok(BytesResponse { parts, body: Box::new(body) })
+    let at = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+    Some(Timestamp(u64::try_from(at.as_millisecond()).ok()?).since(now))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let texts =
+            ["20", "Thu, 01 Jan 1970 00:01:00 GMT", "Thu, 01 Jan 1970 00:00:01 GMT", "soon"];
+        let pauses = texts.map(|text| parse_retry_after(text, Timestamp(5000)).map(|one| one.0));
+        assert_eq!(pauses, [Some(20_000), Some(55_000), Some(0), None]);
+    }
 }

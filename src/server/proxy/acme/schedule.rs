@@ -1,0 +1,130 @@
+//! Decides which host names are worked on: a few at a time, and first those that have waited
+//! longest. Never does I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::renewal::RenewalPlan;
+use crate::limits::ACME_ORDERS_MAX;
+use crate::model::certificate::CertificateOrigin;
+use crate::model::expose::HostPattern;
+use crate::model::time::Timestamp;
+use crate::state::certificates::CertificateTable;
+
+/// Work for one host name.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum AcmeTask {
+    Order,
+    CheckRenewal(RenewalPlan),
+    /// Remove the order and the failure of a name that needs no certificate any more.
+    Cancel,
+    /// Remove the expired certificate of such a name.
+    Remove,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct AcmeSchedule {
+    running: BTreeSet<HostPattern>,
+    /// Since when names have waited for their turn, in cluster time.
+    waiting: BTreeMap<HostPattern, Timestamp>,
+    plans: BTreeMap<HostPattern, RenewalPlan>,
+}
+
+impl AcmeSchedule {
+    /// The tasks to start now. Each counts as running until [`Self::finish`].
+    pub(super) fn start(
+        &mut self,
+        table: &CertificateTable,
+        wanted: &BTreeSet<&HostPattern>,
+        now: Timestamp,
+        cluster_time: Timestamp,
+        can_cancel: bool,
+    ) -> Vec<(HostPattern, AcmeTask)> {
+        self.plans.retain(|host, plan| table.renewable(host).is_some_and(|one| plan.is_for(one)));
+        let waited = std::mem::take(&mut self.waiting);
+        let (mut due, mut checks) = (BTreeSet::new(), Vec::new());
+        for &host in wanted.iter().filter(|host| !self.running.contains(**host)) {
+            let again_at = table.failure(host).map(|failure| failure.again_at);
+            let has_begun = again_at.is_some() || table.order(host).is_some();
+            if let Some(one) = table.renewable(host).filter(|_| !has_begun) {
+                let plan = self.plans.entry(host.clone()).or_insert_with(|| RenewalPlan::new(one));
+                if now < plan.renew_at {
+                    if plan.check_at <= now {
+                        checks.push((host, AcmeTask::CheckRenewal(plan.clone())));
+                    }
+                    continue;
+                }
+            }
+            if again_at.is_none_or(|at| at <= cluster_time) {
+                let since = waited.get(host).copied().or(again_at).unwrap_or(cluster_time);
+                self.waiting.insert(host.clone(), since);
+                due.insert((since, host));
+            }
+        }
+        let begun = table.failures().map(|one| &one.host).chain(table.orders().map(|one| one.0));
+        let cancelled = begun.filter(|_| can_cancel).map(|host| (host, AcmeTask::Cancel));
+        let expired = table
+            .all()
+            .filter(|one| one.origin == CertificateOrigin::Acme && one.valid_until <= now)
+            .filter_map(|one| Some((one.hosts.first()?, AcmeTask::Remove)));
+        let unwanted = cancelled.chain(expired).filter(|(host, _)| !wanted.contains(host));
+        let orders = due.into_iter().map(|(_, host)| (host, AcmeTask::Order));
+        let mut started = Vec::new();
+        for (host, task) in unwanted.chain(orders).chain(checks) {
+            if self.running.len() < ACME_ORDERS_MAX && self.running.insert(host.clone()) {
+                self.waiting.remove(host);
+                started.push((host.clone(), task));
+            }
+        }
+        started
+    }
+
+    pub(super) fn finish(&mut self, host: HostPattern, plan: Option<RenewalPlan>) {
+        self.running.remove(&host);
+        self.plans.extend(plan.map(|plan| (host, plan)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::certificate::Certificate;
+
+    fn certificate(host: &str) -> Certificate {
+        Certificate {
+            hosts: vec![host.parse().unwrap()],
+            chain: Vec::new(),
+            sealed_key: Default::default(),
+            origin: CertificateOrigin::Acme,
+            valid_from: Timestamp(0),
+            valid_until: Timestamp(900),
+        }
+    }
+
+    #[test]
+    fn slow_names_do_not_starve_later_ones() {
+        let hosts = ["a", "b", "c", "d", "zebra"].map(|host| host.parse::<HostPattern>().unwrap());
+        let (table, wanted) = (CertificateTable::default(), BTreeSet::from_iter(&hosts));
+        let mut schedule = AcmeSchedule::default();
+        let start = |schedule: &mut AcmeSchedule, at| -> Vec<HostPattern> {
+            let tasks = schedule.start(&table, &wanted, Timestamp(at), Timestamp(at), true);
+            tasks.into_iter().map(|(host, _)| host).collect()
+        };
+        assert_eq!(start(&mut schedule, 1), hosts[..4]);
+        assert!(start(&mut schedule, 2).is_empty());
+        schedule.finish(hosts[0].clone(), None);
+        assert_eq!(start(&mut schedule, 3), hosts[4..]);
+    }
+
+    #[test]
+    fn certificates_are_renewed_while_wanted_and_removed_once_expired() {
+        let one = certificate("a.example");
+        let table = CertificateTable::from_iter([one.clone()]);
+        let task = |hosts: &[HostPattern], at| {
+            let (wanted, at) = (BTreeSet::from_iter(hosts), Timestamp(at));
+            AcmeSchedule::default().start(&table, &wanted, at, at, true).pop().map(|one| one.1)
+        };
+        assert_eq!(task(&one.hosts, 599), Some(AcmeTask::CheckRenewal(RenewalPlan::new(&one))));
+        assert_eq!(task(&one.hosts, 600), Some(AcmeTask::Order));
+        assert_eq!([task(&[], 899), task(&[], 900)], [None, Some(AcmeTask::Remove)]);
+    }
+}
