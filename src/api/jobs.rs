@@ -88,7 +88,7 @@ pub(super) async fn read_job(
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known);
-        add_port_problems(&mut status.exposed, &id, &proxies.all());
+        add_port_problems(&mut status.exposed, known.spec(), &proxies.all());
         Ok(Indexed(view.applied_index, status))
     })
     .await?

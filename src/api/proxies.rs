@@ -23,7 +23,7 @@ use super::view::time::Time;
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::model::certificate::CertificateOrigin;
 use crate::model::expose::HostPattern;
-use crate::model::name::JobId;
+use crate::model::job::JobSpec;
 use crate::model::proxy::ProxyStatus;
 use crate::state::Command;
 use crate::state::certificates::CertificateChange;
@@ -68,11 +68,28 @@ pub(super) async fn list_proxies(
 }
 
 /// Adds a problem to a job's exposed ports for each proxy port that could not be opened.
-pub(super) fn add_port_problems(exposed: &mut [ExposedPort], id: &JobId, proxies: &[ProxyStatus]) {
+pub(super) fn add_port_problems(
+    exposed: &mut [ExposedPort],
+    job: &JobSpec,
+    proxies: &[ProxyStatus],
+) {
     for one in exposed {
-        let own = format!("{}/{}:{}", id.project, id.name, one.port);
-        let is_named = one.places.iter().any(|place| !place.starts_with("port "));
+        let own = format!("{}/{}:{}", job.project, job.name, one.port);
+        let Some((_, spec)) = job.expose.iter().find(|(port, _)| port.as_str() == one.port) else {
+            continue;
+        };
+        let is_named = spec.is_routed_by_name();
         for proxy in proxies {
+            if proxy.version.starts_with("0.2.")
+                && (spec.needs_new_proxy() || !spec.rules.keys().is_empty())
+            {
+                let effect =
+                    if spec.needs_new_proxy() { "does not serve it" } else { "ignores its rules" };
+                one.problems.push(format!(
+                    "{}: orch {} {effect}; upgrade the proxy",
+                    proxy.name, proxy.version
+                ));
+            }
             let closed = proxy.ports.iter().filter(|port| {
                 port.what == own || (is_named && HOST_ROUTED_PORTS.contains(&port.what.as_str()))
             });

@@ -66,7 +66,7 @@ fn row(
         places: exposed.route_keys().map(|place| place.to_string()).collect(),
         problems: taken.map(|place| format!("waits for {place}, which another job has")).collect(),
     };
-    add_port_problems(std::slice::from_mut(&mut port), id, proxies);
+    add_port_problems(std::slice::from_mut(&mut port), job.spec(), proxies);
     let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));
     RouteRow {
         project: id.project.to_string(),

@@ -24,7 +24,8 @@ use super::view::secret::{
 use crate::auth::keyring::key_name;
 use crate::limits::SECRET_BYTES_MAX;
 use crate::model::configuration::OnChange;
-use crate::model::job::JobKind;
+use crate::model::htpasswd::PasswordFile;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::state::State as ClusterState;
 use crate::state::secrets::SecretChange;
@@ -142,6 +143,12 @@ pub(super) async fn write_secret(
     let id = SecretId { project: project(query.project.as_deref())?, name };
     check_exists(&context, &caller, &id.project).await?;
     audit::describe(json!({ "project": id.project, "secret": id.name.as_str() }));
+    let before = context.consensus.views().borrow().state.clone();
+    if let Some((_, job)) =
+        before.users_of(&id).find(|(_, job)| job.password_secrets().any(|name| *name == id.name))
+    {
+        check_password_file(&id, &value, job)?;
+    }
     let written = context.vault.put(&id, &value, caller.name()).await?;
     audit::describe(json!({ "version": written.version, "changed": written.changed }));
     let (mut restarted, mut signalled) = (Vec::new(), Vec::new());
@@ -156,6 +163,35 @@ pub(super) async fn write_secret(
     }
     let (version, changed) = (written.version, written.changed);
     Ok(Json(SecretWritten { version, changed, restarted, signalled }))
+}
+
+/// Refuses a secret for `auth.basic` that would lock out all users.
+fn check_password_file(id: &SecretId, value: &[u8], job: &JobSpec) -> Result<(), Problem> {
+    PasswordFile::parse(value).map(drop).map_err(|why| {
+        Problem::invalid(format!("secret {id}, the password file of job {}: {why}", job.id()))
+    })
+}
+
+pub(super) async fn check_password_files(
+    context: &Context,
+    state: &crate::state::State,
+    jobs: &[JobSpec],
+) -> Result<(), Problem> {
+    let mut users = std::collections::BTreeMap::new();
+    for job in jobs {
+        users.extend(
+            job.password_secrets()
+                .map(|name| (SecretId { project: job.project.clone(), name: name.clone() }, job)),
+        );
+    }
+    for (id, job) in users {
+        check_password_file(
+            &id,
+            &context.vault.open(&id, state.secrets().newest(&id)?).await?,
+            job,
+        )?;
+    }
+    Ok(())
 }
 
 /// Removes a secret with all its versions, unless a job takes it.

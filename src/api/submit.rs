@@ -140,6 +140,7 @@ pub(super) async fn submit_jobs(
     check_jobs(&caller, &state, Verb::Write, &jobs)?;
     jobs.iter_mut().for_each(|job| allow_existing(&caller, &state, job));
     jobs.iter().try_for_each(|job| state.secrets().check(job))?;
+    super::secrets::check_password_files(&context, &state, &jobs).await?;
     if query.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(
             "?if_version= requires a job file with one job; this one has several",

@@ -240,16 +240,9 @@ impl NamesBench {
 fn proxy(services: &Services, dir: &Path, env: &Env) -> Result<Proxy, ServerError> {
     let certificates =
         Certificates::new(Arc::new(UntrustedIssuer(env.clock.clone())), None).map_err(setup)?;
-    let config = Config {
-        name: "bench".parse().map_err(setup)?,
-        data_dir: dir.to_owned(),
-        address: None,
-        http_port: 0,
-        https_port: 0,
-        groups: Vec::new(),
-        trusted: Vec::new(),
-    };
-    Ok(Proxy::start(config, services.clone(), certificates))
+    let config =
+        Config::new("bench".parse().map_err(setup)?, dir.to_owned(), [127, 0, 0, 1].into(), [0, 0]);
+    Ok(Proxy::start(config, services.clone(), certificates, env))
 }
 
 async fn wait<T>(

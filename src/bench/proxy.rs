@@ -235,17 +235,13 @@ fn proxy(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Proxy, B
     services.apply(v1::Services { all: true, services: vec![service], ..v1::Services::default() });
     let clock = Env::machine().clock;
     let certificates = Certificates::new(Arc::new(UntrustedIssuer(clock)), None).map_err(failed)?;
-    let [http_port, https_port] = ports;
-    let config = Config {
-        name: "bench".parse().map_err(failed)?,
-        data_dir: directory.to_owned(),
-        address: Some([127, 0, 0, 1].into()),
-        http_port,
-        https_port,
-        groups: Vec::new(),
-        trusted: Vec::new(),
-    };
-    Ok(Proxy::start(config, services, certificates))
+    let config = Config::new(
+        "bench".parse().map_err(failed)?,
+        directory.to_owned(),
+        [127, 0, 0, 1].into(),
+        ports,
+    );
+    Ok(Proxy::start(config, services, certificates, &Env::machine()))
 }
 
 fn output(command: &mut Command) -> Result<String, BenchError> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{UnknownValueError, words};
 use super::address::AddressRange;
 use super::expose::HostPattern;
-use super::name::SecretName;
+use super::secret::SecretName;
 use super::time::Millis;
 use crate::limits::EXPOSED_NUMBER_MAX;
 

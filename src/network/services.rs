@@ -15,6 +15,9 @@ use crate::model::name::PortName;
 use crate::rpc;
 use crate::rpc::v1;
 
+/// A copy that was saved in another format is used, but fetched again as a whole.
+const SAVED_FORMAT: u32 = 3;
+
 /// A service: a job with the replicas that receive traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Service {
@@ -201,11 +204,12 @@ impl From<&v1::Service> for Service {
             canary: replica.canary,
         };
         // What a newer server adds can't be read: then proxies leave the service alone.
-        let exposed = if from.exposed.is_empty() {
-            BTreeMap::new()
-        } else {
-            rpc::unpack(&from.exposed).unwrap_or_default()
-        };
+        let parts = [&from.exposed, &from.restricted].into_iter().filter(|part| !part.is_empty());
+        let exposed = parts
+            .flat_map(|part| {
+                rpc::unpack::<BTreeMap<PortName, ExposeSpec>>(part).unwrap_or_default()
+            })
+            .collect();
         let legacy_name = crate::model::marathon::dns_name(&from.marathon_id);
         Self {
             ports: from.ports.iter().map(port).collect(),
@@ -374,7 +378,10 @@ impl Services {
             return;
         }
         let read = std::fs::read(path).ok().and_then(|b| v1::Services::decode(&*b).ok());
-        if let Some(message) = read {
+        if let Some(mut message) = read {
+            if message.saved_format != SAVED_FORMAT {
+                message.position = 0;
+            }
             self.apply(message);
         }
     }
@@ -402,6 +409,7 @@ impl Services {
             cluster_id: known.cluster_id,
             leader: known.leader.clone(),
             servers: known.servers.clone(),
+            saved_format: SAVED_FORMAT,
         }
     }
 }
@@ -421,11 +429,7 @@ impl Service {
             ports: replica.ports.iter().map(published).collect(),
             canary: replica.canary,
         };
-        let exposed = if self.exposed.is_empty() {
-            Vec::new()
-        } else {
-            rpc::pack(&self.exposed).unwrap_or_default()
-        };
+        let [exposed, restricted] = rpc::pack_exposed(&self.exposed);
         let id: Vec<&str> = self.legacy_name.split('.').rev().collect();
         v1::Service {
             project: project.to_owned(),
@@ -435,7 +439,8 @@ impl Service {
             ports: self.ports.iter().map(port).collect(),
             replicas: self.replicas.iter().map(replica).collect(),
             not_ready: self.not_ready.iter().map(replica).collect(),
-            exposed: exposed.into(),
+            exposed,
+            restricted,
             canary_share: u32::from(self.canary_share),
         }
     }
@@ -475,6 +480,10 @@ mod tests {
         next.load(&path);
         assert_eq!(next.as_message(), services.as_message());
         assert_eq!(next.read().position, 5);
+        let older = v1::Services { saved_format: 0, ..services.as_message() };
+        std::fs::write(&path, older.encode_to_vec()).unwrap();
+        next.load(&path);
+        assert_eq!((next.len(), next.read().position), (2, 0));
         std::fs::write(&path, "damaged").unwrap();
         Services::default().load(&path);
 

@@ -183,8 +183,12 @@ impl Server {
         )?;
 
         // The port for members.
-        let (proxies, proxy_reports) =
-            server::ProxyService::service(consensus.clone(), signer, planners.clone());
+        let (proxies, proxy_reports) = server::ProxyService::service(
+            consensus.clone(),
+            signer,
+            vault.clone(),
+            planners.clone(),
+        );
         let admission = security.as_ref().map(|security| {
             let trust = security.trust.clone();
             server::AdmissionService::service(consensus.clone(), trust.signer, trust.connections)

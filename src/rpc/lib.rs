@@ -1,6 +1,10 @@
 //! Generated gRPC types and their conversions.
 
+use std::collections::BTreeMap;
+
 use orch_model as model;
+use orch_model::expose::ExposeSpec;
+use orch_model::name::PortName;
 
 /// Messages between servers and agents; see `proto/orch.proto`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used)]
@@ -59,4 +63,14 @@ pub fn pack<T: serde::Serialize>(value: &T) -> Result<Vec<u8>, Malformed> {
 /// The bytes are malformed, or bytes are left.
 pub fn unpack<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     orch_msgpack::decode(bytes).map_err(|error| Malformed(error.to_string()))
+}
+
+/// Packs a job's exposed ports for `exposed` and `restricted` of [`v1::Service`].
+pub fn pack_exposed(all: &BTreeMap<PortName, ExposeSpec>) -> [bytes::Bytes; 2] {
+    [false, true].map(|is_restricted| {
+        let part: BTreeMap<_, _> =
+            all.iter().filter(|(_, one)| one.needs_new_proxy() == is_restricted).collect();
+        // Plain data can always be packed.
+        if part.is_empty() { bytes::Bytes::new() } else { pack(&part).unwrap_or_default().into() }
+    })
 }

@@ -122,6 +122,13 @@ fn outputs_of_steps() {
 }
 
 #[test]
+fn inputs_of_proxies() {
+    let inputs =
+        ["GET /a;b/%2e./<?q=\" HTTP/1.1\r\na: <\r\n", "a:$apr1$s$aaaaaaaaaaaaaaaaaaaaaa\n"];
+    feed(&inputs.map(Vec::from), readers::proxy::feed);
+}
+
+#[test]
 fn saved_volumes() {
     use orch::archive::volume::{VolumeOrigin, write};
     let (directory, mut tar, mut file) = (tempfile::tempdir().unwrap(), Vec::new(), Vec::new());

@@ -37,7 +37,7 @@ fn compare(
             let name = field.rsplit('.').next().unwrap_or_default();
             // The name of a variable or a secret says nothing about its value.
             let is_name = field.contains("environment.")
-                || ["registry.secret", "registry.password.secret"]
+                || ["registry.secret", "registry.password.secret", "auth.basic.secret"]
                     .iter()
                     .any(|end| field.ends_with(end) && !field.contains("config."));
             // An address, unless it is the name of a secret.

@@ -104,6 +104,6 @@ fn rules_need_format_3_and_are_written_as_they_were_read() {
     ] {
         let job = one(&format!("{WEB}expose: {{ http: {{ host: a, path: /b, {rules} }} }}\n"));
         assert!(job.needs_format_3(), "{rules}");
-        assert_eq!(one(&crate::writer::job_file(&job).to_string()), job);
+        assert_eq!(one(&crate::writer::redacted(&job).to_string()), job);
     }
 }

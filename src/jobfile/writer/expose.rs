@@ -54,7 +54,7 @@ fn put_rules(map: &mut Map<String, Value>, rules: &RouteRules) {
         ("allow", json!(rules.allow)),
         ("auth", json!(rules.auth.as_ref().map(auth))),
         ("rate_limit", json!(rules.rate_limit.map(|rate| rate.to_string()))),
-        ("max_body", json!(rules.max_body.map(super::bytes))),
+        ("max_body", json!(rules.max_body)),
         ("compress", json!(rules.compress)),
         ("redirect_from", json!(rules.redirect_from)),
         ("access_log", json!(rules.access_log)),

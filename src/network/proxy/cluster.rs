@@ -110,9 +110,10 @@ impl ProxyRpcClient {
         if std::mem::replace(link, ConnectionState::Up) != ConnectionState::Up {
             tracing::info!(server, "the proxy is connected");
         }
-        let mut all = Vec::new();
+        let mut all = rpc::v1::CertificateList::default();
         while let Some(list) = lists.message().await.map_err(refused)? {
-            all.extend(list.certificates);
+            all.certificates.extend(list.certificates);
+            all.password_files.extend(list.password_files);
             if list.more {
                 continue;
             }

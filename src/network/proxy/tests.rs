@@ -1,7 +1,9 @@
 //! A proxy between scripted clients and replicas. Where HAProxy has to do the same, it gets the same
 //! script.
 
-use std::collections::BTreeMap;
+mod rules;
+mod transports;
+
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
@@ -16,8 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::{Certificates, Proxy, UntrustedIssuer};
-use crate::clock::SystemClock;
-use crate::model::expose::{ExposeSpec, Mode, ServicePort};
+use crate::env::Env;
 use crate::model::proxy::Config;
 use crate::rpc::{self, v1};
 use crate::services::Services;
@@ -26,13 +27,16 @@ const SECOND: Duration = Duration::from_secs(1);
 const HTTP_PORT: u16 = 7600;
 const ORCH: u16 = 7601;
 const HAPROXY: u16 = 7602;
+const HTTPS_PORT: u16 = 7603;
 const GET: &str = "GET / HTTP/1.1\r\nhost: shop.test\r\n\r\n";
+const CLOSING_OK: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 5\r\n\r\nhello";
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello";
 
-/// A service port in front of one replica.
+/// A proxy in front of one replica.
 struct Fixture {
     address: SocketAddr,
     replica: TcpListener,
+    directory: tempfile::TempDir,
     _haproxy: Option<(tokio::process::Child, tempfile::NamedTempFile)>,
 }
 
@@ -41,21 +45,40 @@ async fn soon<T>(work: impl Future<Output = T>) -> T {
 }
 
 impl Fixture {
-    /// Starts the program that has this port, on an address of its own.
-    async fn start(port: u16, trusted: &[&str]) -> Self {
+    /// Starts orch on an address of its own; clients connect to its port for host names.
+    async fn exposing(expose: &str, configure: impl FnOnce(&mut Config)) -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let ip = IpAddr::from([127, 52, std::process::id() as u8, NEXT.fetch_add(1, Relaxed)]);
-        let (address, replica) =
-            (SocketAddr::new(ip, port), TcpListener::bind((ip, 0)).await.unwrap());
-        let target = replica.local_addr().unwrap();
-        if port == ORCH {
-            start_orch(target, trusted);
-        }
-        Self {
-            address,
-            replica,
-            _haproxy: (port == HAPROXY).then(|| start_haproxy(address, target)),
-        }
+        let (replica, directory) =
+            (TcpListener::bind((ip, 0)).await.unwrap(), tempfile::tempdir().unwrap());
+        let mut config = Config::new(
+            "p1".parse().unwrap(),
+            directory.path().into(),
+            ip,
+            [HTTP_PORT, HTTPS_PORT],
+        );
+        configure(&mut config);
+        start_orch(replica.local_addr().unwrap(), expose, config);
+        Self { address: (ip, HTTP_PORT).into(), replica, directory, _haproxy: None }
+    }
+
+    /// With the host name shop.test.
+    async fn with_rules(rules: &str) -> Self {
+        Self::exposing(&format!("web: {{ host: shop.test, {rules} }}"), |_| ()).await
+    }
+
+    /// With a service port of the program that has this port.
+    async fn start(port: u16, trusted: &[&str]) -> Self {
+        let trusted = trusted.iter().map(|range| range.parse().unwrap()).collect();
+        let mut this = Self::exposing(&format!("web: {{ mode: http, port: {ORCH} }}"), |config| {
+            config.trusted = trusted
+        })
+        .await;
+        this.address.set_port(port);
+        let replica = this.replica.local_addr().unwrap().to_string();
+        this._haproxy =
+            (port == HAPROXY).then(|| start_haproxy(&this.address.to_string(), &replica));
+        this
     }
 
     async fn connect(&self) -> TcpStream {
@@ -100,41 +123,38 @@ impl Fixture {
     }
 }
 
-fn start_orch(replica: SocketAddr, trusted: &[&str]) {
-    let exposed =
-        ExposeSpec { port: Some(ServicePort::Fixed(ORCH)), ..ExposeSpec::new(Mode::Http) };
-    let ports = vec![v1::ReplicaPort { number: replica.port().into(), ..Default::default() }];
+/// Starts a proxy for a job whose ports `web`, `other` and `udp` all lead to `replica`.
+fn start_orch(replica: SocketAddr, expose: &str, config: Config) {
+    let file = format!(
+        "job: shop\nreplicas: 1\nimage: a\nports: {{ web: 1, other: 2, udp: 3/udp }}\nexpose: {{ {expose} }}"
+    );
+    let job = orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0);
+    let [exposed, restricted] = rpc::pack_exposed(&job.expose);
+    let ports = (0..3)
+        .map(|port| v1::ReplicaPort { port, number: replica.port().into(), host: String::new() })
+        .collect();
     let service = v1::Service {
         project: "default".into(),
         job: "shop".into(),
-        ports: vec![v1::ServicePort { name: "http".into(), udp: false }],
+        ports: ["web", "other", "udp"]
+            .map(|name| v1::ServicePort { name: name.into(), udp: name == "udp" })
+            .into(),
         replicas: vec![v1::ServiceReplica {
             host: replica.ip().to_string(),
             ports,
             ..Default::default()
         }],
-        exposed: rpc::pack(&BTreeMap::from([("http", exposed)])).unwrap().into(),
+        exposed,
+        restricted,
         ..Default::default()
     };
-    let services = Services::default();
+    let (services, env) = (Services::default(), Env::machine());
     services.apply(v1::Services { all: true, services: vec![service], ..Default::default() });
-    let config = Config {
-        name: "p1".parse().unwrap(),
-        data_dir: Default::default(),
-        address: Some(replica.ip()),
-        http_port: HTTP_PORT,
-        https_port: 0,
-        groups: Vec::new(),
-        trusted: trusted.iter().map(|range| range.parse().unwrap()).collect(),
-    };
-    let issuer = Arc::new(UntrustedIssuer(SystemClock::shared()));
-    Proxy::start(config, services, Certificates::new(issuer, None).unwrap());
+    let issuer = Arc::new(UntrustedIssuer(env.clock.clone()));
+    Proxy::start(config, services, Certificates::new(issuer, None).unwrap(), &env);
 }
 
-fn start_haproxy(
-    address: SocketAddr,
-    replica: SocketAddr,
-) -> (tokio::process::Child, tempfile::NamedTempFile) {
+fn start_haproxy(address: &str, replica: &str) -> (tokio::process::Child, tempfile::NamedTempFile) {
     let file = tempfile::NamedTempFile::new().unwrap();
     let config = format!(
         "global\n maxconn 100\nlisten shop\n mode http\n timeout client 1m\n timeout server 1m\n \
@@ -359,4 +379,43 @@ async fn the_health_check_passes_with_service_ports_alone() {
     {
         assert_eq!(fixture.client(&format!("{request}\r\n\r\n")).await.status().await, 200);
     }
+}
+
+#[tokio::test]
+async fn a_query_may_have_what_scripts_do_not_escape() {
+    let (target, body) = ("/<a>?q={\"a\":<1>}", "GET /<\" ");
+    for program in [HAPROXY, ORCH] {
+        let fixture = Fixture::start(program, &[]).await;
+        let mut client = fixture.client("").await;
+        for _ in 0..3 {
+            client
+                .send(&format!("POST {target} HTTP/1.1\r\nhost: a\r\ncontent-length: 8\r\n\r\n"))
+                .await;
+            let mut replica = fixture.accept().await;
+            let head = replica.head().await;
+            assert!(
+                percent_encoding::percent_decode_str(&head).decode_utf8_lossy().contains(target),
+                "{head}"
+            );
+            client.send(body).await;
+            replica.read_until(body).await;
+            replica.send(CLOSING_OK).await;
+            client.read_until("hello").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn timeouts_are_settings() {
+    let configure =
+        |config: &mut Config| (config.timeouts.idle, config.timeouts.client) = (2 * SECOND, SECOND);
+    let fixture = Fixture::exposing("web: { host: shop.test }", configure).await;
+    let mut idle = fixture.client(GET).await;
+    fixture.respond(CLOSING_OK).await;
+    idle.read_until("hello").await;
+    let mut slow =
+        fixture.client("PUT / HTTP/1.1\r\nhost: shop.test\r\ncontent-length: 9\r\n\r\n").await;
+    assert_eq!(slow.status().await, 408);
+    slow.read_until("nothing for 1s").await;
+    assert_eq!(soon(idle.0.read(&mut [0])).await.unwrap(), 0);
 }

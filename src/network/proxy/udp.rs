@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::UdpSocket;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,7 +30,7 @@ struct UdpFlow {
 }
 
 struct FlowSocket {
-    socket: AsyncFd<std::net::UdpSocket>,
+    socket: UdpSocket,
     replica: Arc<Replica>,
     /// The time of the last datagram in either direction.
     used_at: AtomicU64,
@@ -97,7 +98,8 @@ impl UdpPort<'_> {
             self.flows.remove(&peer.address).filter(|flow| !flow.socket.has_failed.load(Relaxed));
         let flow = known.map_or_else(|| self.open(backend, peer), Ok)?;
         flow.socket.used_at.store(self.shared.now(), Relaxed);
-        if let Err(error) = flow.socket.socket.get_ref().send(datagram)
+        // Not `try_send`, which fails until the runtime has polled a new socket.
+        if let Err(error) = send(&flow.socket.socket, datagram, SendFlags::empty())
             && error.kind() != io::ErrorKind::WouldBlock
         {
             return Err(ForwardError::Broken(error.to_string()));
@@ -161,13 +163,13 @@ impl UdpPort<'_> {
     }
 }
 
-fn connect(replica: SocketAddr) -> io::Result<AsyncFd<std::net::UdpSocket>> {
+fn connect(replica: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if replica.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = std::net::UdpSocket::bind((any, 0))?;
     socket.connect(replica)?;
     socket.set_nonblocking(true)?;
-    AsyncFd::new(socket)
+    UdpSocket::from_std(socket)
 }
 
 /// Runs until the replica's host refuses a datagram.
@@ -177,10 +179,12 @@ async fn return_replies(
     listener: Arc<UdpListener>,
     peer: UdpPeer,
 ) {
-    let relay = |socket: &std::net::UdpSocket| {
+    let relay = || {
         // On the stack: an idle flow has no buffer.
         let mut buffer = [0; DATAGRAM_BYTES];
-        socket.recv(&mut buffer).map(|length| listener.reply(&buffer[..length], &peer))
+        let (length, _) = recv(&flow.socket, &mut buffer, RecvFlags::empty())?;
+        listener.reply(&buffer[..length], &peer);
+        Ok(())
     };
     while flow.socket.async_io(Interest::READABLE | Interest::ERROR, relay).await.is_ok() {
         flow.used_at.store(shared.now(), Relaxed);

@@ -55,6 +55,7 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
             bytes = 0;
         }
         bytes += (1 + service.replicas.len() + service.not_ready.len()) * REPLICA_BYTES;
+        bytes += service.exposed.len() + service.restricted.len();
         if let Some(last) = messages.last_mut() {
             last.services.push(service);
         }
@@ -107,13 +108,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         replicas.iter_mut().for_each(|replica| replica.canary = runs(replica.alloc));
     }
     let canary_share = canaries.map_or(0, |(_, share)| u32::from(share));
-    let exposed = if job.spec().expose.is_empty() {
-        Vec::new()
-    } else {
-        // Plain data can always be packed.
-        rpc::pack(&expose(state, id, job)).unwrap_or_default()
-    };
-    let exposed = exposed.into();
+    let [exposed, restricted] = rpc::pack_exposed(&expose(state, id, job));
     v1::Service {
         gone: false,
         marathon_id,
@@ -121,6 +116,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         replicas,
         not_ready,
         exposed,
+        restricted,
         canary_share,
         ..gone
     }

@@ -152,6 +152,7 @@ fn changes(state: &State, since: u64, leader: &str) -> Vec<v1::Services> {
         return all_services(state, leader);
     }
     vec![v1::Services {
+        saved_format: 0,
         all: false,
         more: false,
         services: jobs.iter().map(|id| service(state, id)).collect(),

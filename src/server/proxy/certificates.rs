@@ -1,7 +1,7 @@
 //! Sends proxies the certificates of services with their keys: all of them, and all again when one
-//! is added, removed or expires.
+//! is added, removed or expires. Password files go with them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -13,19 +13,24 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
+use super::password_files;
 use crate::auth::signer::Signer;
 use crate::consensus::{Consensus, View};
 use crate::limits::ENDPOINTS_LEADERLESS_MS;
 use crate::model::certificate::{Certificate, CertificateOrigin};
+use crate::model::secret::SecretId;
 use crate::model::time::Timestamp;
 use crate::rpc::v1;
+use crate::secrets::vault::Vault;
 use crate::state::certificates::{CertificateTable, CoveredHosts};
-use crate::state::{AccessEvent, Event};
+use crate::state::{AccessEvent, Event, State};
 
 /// Bytes of certificates in one message.
 const PART_BYTES: usize = 4 << 20;
 /// Maximum interval at which all certificates are sent again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// The same while a password file can't be opened.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The stream that a proxy receives.
 pub(crate) type Lists = Pin<Box<dyn Stream<Item = Result<v1::CertificateList, Status>> + Send>>;
@@ -36,6 +41,7 @@ pub(crate) struct HostCertificates {
     pub(crate) consensus: Consensus,
     /// None in a cluster without certificates.
     pub(crate) signer: Option<Arc<Signer>>,
+    pub(crate) vault: Vault,
     pub(crate) stop: CancellationToken,
     /// While there is a stream.
     pub(crate) leader_watch: Arc<Mutex<Weak<LeaderWatch>>>,
@@ -63,6 +69,7 @@ impl HostCertificates {
             leader_watch: link,
             views,
             seen: 0,
+            password_secrets: BTreeSet::new(),
             all,
             refresh_at,
             parts,
@@ -180,6 +187,8 @@ struct CertificateSubscription {
     views: watch::Receiver<View>,
     /// The last event that was processed.
     seen: u64,
+    /// Those that were in use when everything was last sent.
+    password_secrets: BTreeSet<SecretId>,
     /// Whether everything has to be sent, regardless of events.
     all: bool,
     /// When everything is sent again, since a certificate expires.
@@ -189,6 +198,20 @@ struct CertificateSubscription {
 }
 
 impl CertificateSubscription {
+    async fn add_password_files(&mut self, state: &State) {
+        self.password_secrets = password_files::in_use(state);
+        for secret in &self.password_secrets {
+            match password_files::message(&self.source.vault, state, secret).await {
+                Ok(Some(message)) => self.parts.push_front(message),
+                Ok(None) => {}
+                Err(why) => {
+                    tracing::warn!(%secret, "proxies refuse the users of this secret: {why}");
+                    self.refresh_at = self.refresh_at.min(Instant::now() + RETRY_DELAY);
+                }
+            }
+        }
+    }
+
     async fn next(&mut self) -> Option<v1::CertificateList> {
         while self.parts.is_empty() {
             let seen = self.seen;
@@ -207,7 +230,17 @@ impl CertificateSubscription {
             let update = events.map_or(UpdateKind::All, |events| {
                 events
                     .iter()
-                    .map(|event| UpdateKind::of(&event.event))
+                    .map(|event| {
+                        if password_files::is_outdated_by(
+                            &self.password_secrets,
+                            &state,
+                            &event.event,
+                        ) {
+                            UpdateKind::All
+                        } else {
+                            UpdateKind::of(&event.event)
+                        }
+                    })
                     .max()
                     .unwrap_or(UpdateKind::Nothing)
             });
@@ -221,6 +254,7 @@ impl CertificateSubscription {
                     Duration::from_millis(end.0.saturating_sub(now.0)) + Duration::from_secs(1)
                 });
                 self.refresh_at = Instant::now() + next.min(REFRESH_INTERVAL);
+                self.add_password_files(&state).await;
             } else if update == UpdateKind::Answers {
                 self.parts.push_back(v1::CertificateList {
                     answers: challenge_responses(certificates).collect(),

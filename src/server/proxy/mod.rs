@@ -3,4 +3,5 @@
 pub(crate) mod access_log;
 pub mod acme;
 pub(crate) mod certificates;
+mod password_files;
 pub(crate) mod service;

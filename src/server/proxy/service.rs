@@ -25,6 +25,7 @@ use crate::model::proxy::ProxyStatus;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::rpc::v1::proxies_server::ProxiesServer;
+use crate::secrets::vault::Vault;
 
 /// Reports that a proxy may miss until its last one expires.
 const MISSED_REPORTS: u64 = 4;
@@ -77,12 +78,14 @@ impl ProxyService {
     pub fn service(
         consensus: Consensus,
         signer: Option<Arc<Signer>>,
+        vault: Vault,
         stop: CancellationToken,
     ) -> (ProxiesServer<Self>, ProxyReports) {
         let reports = ProxyReports::default();
         let certificates = HostCertificates {
             consensus: consensus.clone(),
             signer: signer.clone(),
+            vault,
             stop,
             leader_watch: Arc::default(),
         };

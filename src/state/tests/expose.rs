@@ -39,6 +39,37 @@ fn port_of(state: &State, name: &str) -> Option<u16> {
 const AUTO: ServicePort = ServicePort::Chosen(0);
 
 #[test]
+fn passthrough_redirects_and_udp_claim_their_routes() {
+    let job = |name, host, change: fn(&mut ExposeSpec)| {
+        let mut spec = (*exposed(name, host, AUTO)).clone();
+        change(spec.expose.values_mut().next_back().unwrap());
+        submit(spec.into())
+    };
+    let tls = |one: &mut ExposeSpec| one.mode = Mode::Tls;
+    let path = |one: &mut ExposeSpec| one.paths = vec!["/x".parse().unwrap()];
+    let alias = |one: &mut ExposeSpec| one.rules.redirect_from = vec!["www".parse().unwrap()];
+    let udp = |one: &mut ExposeSpec| {
+        *one = ExposeSpec { port: Some(ServicePort::Fixed(10_000)), ..ExposeSpec::new(Mode::Udp) }
+    };
+    let mut state = State::default();
+    let steps = [
+        (Command::RaiseFormat { format: 3 }, true),
+        (job("a", "a", tls), true),
+        (job("x", "a", path), false),
+        (job("b", "b", path), true),
+        (job("x", "b", tls), false),
+        (job("c", "c", alias), true),
+        (job("x", "www", |_| ()), false),
+        // Job a has this number for TCP.
+        (job("d", "d", udp), true),
+        (job("x", "x", udp), false),
+    ];
+    let expected: Vec<_> = steps.iter().map(|(_, is_ok)| *is_ok).collect();
+    let applied = run(&mut state, steps.map(|(command, _)| command));
+    assert_eq!(applied.iter().map(|one| one.reply.is_ok()).collect::<Vec<_>>(), expected);
+}
+
+#[test]
 fn a_place_on_proxies_belongs_to_one_job() {
     let mut state = State::default();
     let applied = run(

@@ -16,6 +16,7 @@ pub mod measurements;
 pub mod message;
 pub mod policy;
 pub mod promql;
+pub mod proxy;
 pub mod session;
 pub mod snapshot;
 pub mod step_outputs;
