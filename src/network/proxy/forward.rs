@@ -109,7 +109,7 @@ impl Forwarding<'_> {
         let received = || received.as_ref().map_or(0, |bytes| bytes.load(Relaxed));
         let mut request = Box::new(Request::from_parts(request, upload.unwrap_or_default()));
         let upgrade =
-            request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut *request));
+            headers::has(request.headers(), &UPGRADE).then(|| hyper::upgrade::on(&mut *request));
         let expects = has_body && request.headers().contains_key(EXPECT);
         if expects {
             RequestBody::wait_for_continue(&mut request);
@@ -253,7 +253,7 @@ impl Forwarding<'_> {
         }
         let is_delimited = [CONTENT_LENGTH, TRANSFER_ENCODING]
             .iter()
-            .any(|name| response.headers().contains_key(name));
+            .any(|name| headers::has(response.headers(), name));
         let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         headers::rewrite_response(response.headers_mut(), switches);
         match upgrade.filter(|_| switches) {

@@ -17,8 +17,11 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+static CONNECTION_HEADERS: [HeaderName; 3] = [
+    CONNECTION,
+    HeaderName::from_static("keep-alive"),
+    HeaderName::from_static("proxy-connection"),
+];
 /// The prefix of all such headers.
 const FORWARDED_PREFIX: &str = "x-forwarded-";
 /// The prefix of the cookies for sticky sessions.
@@ -37,27 +40,39 @@ pub(super) struct ClientOrigin {
     pub(super) trusted: bool,
 }
 
+/// Whether a header is present. For the usual number of them, this is faster than hashing its name.
+pub(super) fn has(headers: &HeaderMap, name: &HeaderName) -> bool {
+    headers.keys().any(|other| other == name)
+}
+
+fn take(headers: &mut HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
+    if has(headers, name) { headers.remove(name) } else { None }
+}
+
 /// Removes the hop-by-hop headers.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    if headers.remove(TRANSFER_ENCODING).is_some() {
+    if take(headers, &TRANSFER_ENCODING).is_some() {
         // It does not count beside chunks (RFC 9112, 6.3).
         headers.remove(CONTENT_LENGTH);
     }
     let named: Vec<HeaderName> = headers
-        .get_all(CONNECTION)
         .iter()
-        .filter_map(|value| value.to_str().ok())
+        .filter(|(name, value)| *name == CONNECTION && *value != "keep-alive")
+        .filter_map(|(_, value)| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .filter_map(|name| name.trim().parse().ok())
         .filter(|name| name != HOST)
         .collect();
-    for name in named.iter().chain(&[CONNECTION, KEEP_ALIVE, PROXY_CONNECTION]) {
-        headers.remove(name);
+    for name in named.iter().chain(&CONNECTION_HEADERS) {
+        take(headers, name);
     }
 }
 
 /// Whether a body has a transfer coding other than chunks, which would be lost with its header.
 pub(super) fn has_unknown_coding(headers: &HeaderMap) -> bool {
+    if !has(headers, &TRANSFER_ENCODING) {
+        return false;
+    }
     let mut codings =
         headers.get_all(TRANSFER_ENCODING).iter().filter(|coding| *coding != "identity");
     codings.next().is_some_and(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"))
@@ -110,7 +125,7 @@ fn describes_client(name: &str) -> bool {
 
 /// Whether the client uses TLS; the header counts only from a trusted proxy.
 pub(super) fn is_secure(headers: &HeaderMap, origin: &ClientOrigin) -> bool {
-    let forwarded = headers.get(FORWARDED_PROTO).filter(|_| origin.trusted);
+    let forwarded = origin.trusted.then(|| headers.get(FORWARDED_PROTO)).flatten();
     forwarded.unwrap_or(&origin.proto).as_bytes().eq_ignore_ascii_case(b"https")
 }
 
@@ -121,16 +136,19 @@ pub(super) fn wants_upgrade(request: &request::Parts) -> bool {
         value.split(',').any(|token| token.trim().eq_ignore_ascii_case("upgrade"))
     };
     request.version == Version::HTTP_11
-        && request.headers.contains_key(UPGRADE)
+        && has(&request.headers, &UPGRADE)
         && request.headers.get_all(CONNECTION).iter().any(has_token)
 }
 
 /// Whether a request is a call of gRPC, which needs HTTP/2 all the way.
 pub(super) fn is_grpc(request: &request::Parts) -> bool {
+    if request.version != Version::HTTP_2 {
+        return false;
+    }
     let kind = request.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     // Not gRPC-Web, which is made for HTTP/1.1.
     let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
-    request.version == Version::HTTP_2 && matches!(rest, Some([] | [b'+' | b';' | b' ', ..]))
+    matches!(rest, Some([] | [b'+' | b';' | b' ', ..]))
 }
 
 /// Rewrites a request's headers for the replica.
@@ -142,7 +160,7 @@ pub(super) fn rewrite_request(
 ) {
     let (upgrade, grpc) = (wants_upgrade(request), is_grpc(request));
     let headers = &mut request.headers;
-    let protocol = headers.remove(UPGRADE).filter(|_| upgrade);
+    let protocol = take(headers, &UPGRADE).filter(|_| upgrade);
     remove_hop_by_hop(headers);
     if let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);
@@ -150,11 +168,12 @@ pub(super) fn rewrite_request(
     }
     // Only these clients can be sent `100 Continue`.
     if request.version != Version::HTTP_11 {
-        headers.remove(EXPECT);
+        take(headers, &EXPECT);
     }
-    if headers.remove(TE).is_some() && grpc {
+    if take(headers, &TE).is_some() && grpc {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
+    headers.reserve(6);
     let mut address = origin.address.clone();
     if origin.trusted {
         // Some proxies add a line of their own.
@@ -174,7 +193,7 @@ pub(super) fn rewrite_request(
     headers.entry(FORWARDED_PROTO).or_insert_with(|| origin.proto.clone());
     headers.entry(FORWARDED_PORT).or_insert_with(|| origin.port.clone());
     headers.entry(FORWARDED_HOST).or_insert_with(|| host.clone());
-    if request.version == Version::HTTP_2 && !grpc {
+    if request.version == Version::HTTP_2 && !grpc && has(headers, &COOKIE) {
         join_cookies(headers);
     }
     if !grpc {
@@ -200,7 +219,7 @@ fn join_cookies(headers: &mut HeaderMap) {
 
 /// Rewrites a response's headers for the client.
 pub(super) fn rewrite_response(headers: &mut HeaderMap, upgrade: bool) {
-    let protocol = headers.remove(UPGRADE).filter(|_| upgrade);
+    let protocol = take(headers, &UPGRADE).filter(|_| upgrade);
     remove_hop_by_hop(headers);
     if let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);

@@ -140,6 +140,7 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
     // Its own token: polling one takes its lock, which all threads would share.
     let stop = shared.stop.child_token();
     let ended = tokio::select! {
+        biased;
         ended = &mut connection => ended,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
