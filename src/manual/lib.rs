@@ -51,6 +51,7 @@ pub const PAGES: &[Page] = pages![
     "policies"
     "networking"
     "load-balancer"
+    "route-rules"
     "commands"
     "settings"
     "metrics"
