@@ -12,6 +12,23 @@ export interface components {
             /** @description Whether to revert to the last healthy version [default: true]. */
             revert?: boolean;
         };
+        /** @description A line of an access log, a notice, an error, or only the position of a followed stream. */
+        AccessLogLine: {
+            at?: components["schemas"]["Time"] | null;
+            /** @description Why the result is incomplete, for example that a proxy did not answer. */
+            error?: string | null;
+            /** @description The line as the proxy wrote it: a JSON object. */
+            line?: string | null;
+            /** @description A notice, for example that lines were dropped. */
+            note?: string | null;
+            /**
+             * Format: int64
+             * @description The position after it in that proxy's log, for `?after=`.
+             */
+            offset?: number | null;
+            /** @description The proxy. */
+            proxy?: string;
+        };
         /** @description The result of an adoption. */
         AdoptReply: {
             /** @description Containers that were adopted, or would be with `dry_run`. */
@@ -422,11 +439,20 @@ export interface components {
             again_at?: components["schemas"]["Time"] | null;
             /** @description Its host names; the first one names it. */
             hosts: string[];
+            /** @description The authority that has signed it. */
+            issuer?: string | null;
             /** @description `given` by an operator, or issued through `acme`. */
             origin: string;
             /** @description Why the certificate authority has not issued it. */
             problem?: string | null;
+            /**
+             * @description Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
+             *     `waiting`, `failed`, or `skipped` if it is not ordered.
+             */
+            state?: string;
             valid_until?: components["schemas"]["Time"] | null;
+            /** @description What needs an operator, each with its remedy. */
+            warnings?: string[];
         };
         /** @description The latest result of a check. */
         CheckRow: {
@@ -1838,11 +1864,20 @@ export interface components {
                 again_at?: components["schemas"]["Time"] | null;
                 /** @description Its host names; the first one names it. */
                 hosts: string[];
+                /** @description The authority that has signed it. */
+                issuer?: string | null;
                 /** @description `given` by an operator, or issued through `acme`. */
                 origin: string;
                 /** @description Why the certificate authority has not issued it. */
                 problem?: string | null;
+                /**
+                 * @description Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
+                 *     `waiting`, `failed`, or `skipped` if it is not ordered.
+                 */
+                state?: string;
                 valid_until?: components["schemas"]["Time"] | null;
+                /** @description What needs an operator, each with its remedy. */
+                warnings?: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -2247,6 +2282,35 @@ export interface components {
                 /** @description Its name. */
                 name: string;
                 /** @description What it allows, for example `write:job:web-*`. */
+                rules: string[];
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_RouteRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The groups of proxies that serve it, beside the proxies without a group. */
+                groups: string[];
+                /** @description The job. */
+                job: string;
+                /** @description The `mode` of the job file, for example `http`. */
+                mode: string;
+                /** @description Where it is exposed: a host name with a path, or `port 10000`. */
+                places: string[];
+                /** @description The port's name. */
+                port: string;
+                /** @description Why it is not served everywhere, for example a port that a proxy can't open. */
+                problems: string[];
+                /** @description The job's project. */
+                project: string;
+                /**
+                 * Format: int32
+                 * @description Number of replicas that receive its traffic.
+                 */
+                ready: number;
+                /** @description The job-file keys of the rules that it uses, for example `rate_limit`. */
                 rules: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3202,6 +3266,11 @@ export interface components {
              */
             zk_sessions_revoked?: number | null;
         };
+        /** @description The ACME orders that are retried. */
+        RetriedOrders: {
+            /** @description Their host names. */
+            hosts: string[];
+        };
         /** @description Runs steps again. */
         RetryRequest: {
             /** @description From this step on; without it, all that have failed. */
@@ -3257,6 +3326,30 @@ export interface components {
         RotateRequest: {
             /** @description How long the current one is still trusted; absent: 24 hours. */
             keep?: string | null;
+        };
+        /** @description A port of a job that is exposed through proxies. */
+        RouteRow: {
+            /** @description The groups of proxies that serve it, beside the proxies without a group. */
+            groups: string[];
+            /** @description The job. */
+            job: string;
+            /** @description The `mode` of the job file, for example `http`. */
+            mode: string;
+            /** @description Where it is exposed: a host name with a path, or `port 10000`. */
+            places: string[];
+            /** @description The port's name. */
+            port: string;
+            /** @description Why it is not served everywhere, for example a port that a proxy can't open. */
+            problems: string[];
+            /** @description The job's project. */
+            project: string;
+            /**
+             * Format: int32
+             * @description Number of replicas that receive its traffic.
+             */
+            ready: number;
+            /** @description The job-file keys of the rules that it uses, for example `rate_limit`. */
+            rules: string[];
         };
         /** @description A run in a list. */
         RunRow: {
