@@ -8,7 +8,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
@@ -38,7 +37,7 @@ struct Upload {
     idle_timeout: Option<Duration>,
     idle_timer: Option<Pin<Box<Sleep>>>,
     /// Until the replica has sent `100 Continue`.
-    continued: Option<Pin<Box<OwnedNotified>>>,
+    continued: Option<(Arc<Notify>, Pin<Box<OwnedNotified>>)>,
 }
 
 impl RequestBody {
@@ -54,23 +53,23 @@ impl RequestBody {
         })))
     }
 
-    /// Delays a request's body until the replica asks for it. The client gets its `100 Continue`
-    /// when the body is first read.
-    pub(super) fn wait_for_continue(request: &mut Request<Self>) {
-        let notify = Arc::new(Notify::new());
-        let Some(upload) = &mut request.body_mut().0 else { return };
-        upload.continued = Some(Box::pin(notify.clone().notified_owned()));
-        hyper::ext::on_informational(request, move |response| {
-            if response.status() == StatusCode::CONTINUE {
-                notify.notify_one();
-            }
-        });
+    /// Delays it until the replica asks for it.
+    pub(super) fn wait_for_continue(&mut self) {
+        if let Some(upload) = &mut self.0 {
+            let signal = Arc::new(Notify::new());
+            upload.continued = Some((signal.clone(), Box::pin(signal.notified_owned())));
+        }
+    }
+
+    /// Ends that delay.
+    pub(super) fn continue_signal(&self) -> Option<Arc<Notify>> {
+        Some(self.0.as_ref()?.continued.as_ref()?.0.clone())
     }
 }
 
 impl Upload {
     fn poll_continue(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let Some(continued) = &mut self.continued {
+        if let Some((_, continued)) = &mut self.continued {
             if continued.as_mut().poll(cx).is_pending() {
                 let timer = self
                     .idle_timer

@@ -20,7 +20,7 @@ use super::connector::Connector;
 use super::error::ForwardError;
 use super::replica::ConnReuse;
 use super::request::ClientConn;
-use super::{headers, tcp};
+use super::{headers, interim, tcp};
 use crate::env::root_source;
 
 /// Replicas that a request is tried on, at most.
@@ -78,6 +78,8 @@ pub(super) struct Forwarding<'a> {
     pub(super) from: IpAddr,
     /// Whether the client speaks TLS.
     pub(super) secure: bool,
+    /// The client's version of HTTP.
+    pub(super) version: Version,
     pub(super) is_grpc: bool,
     /// The number of the replica that was tried last.
     pub(super) replica: Option<u32>,
@@ -112,7 +114,7 @@ impl Forwarding<'_> {
             headers::has(request.headers(), &UPGRADE).then(|| hyper::upgrade::on(&mut *request));
         let expects = has_body && request.headers().contains_key(EXPECT);
         if expects {
-            RequestBody::wait_for_continue(&mut request);
+            request.body_mut().wait_for_continue();
         }
         let is_long = has_body && length.is_none_or(|length| length > SMALL_BODY_BYTES);
         let mut reuse = match repeatable {
@@ -129,7 +131,7 @@ impl Forwarding<'_> {
         let (mut next, mut same_replica) = (Some(request), None);
         let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
         let mut was_closed = false;
-        while let Some(request) = next.take() {
+        while let Some(mut request) = next.take() {
             let began = client.shared.now();
             let context =
                 PickContext { from: self.from, sticky_alloc, failed: &failed, now: began };
@@ -138,6 +140,9 @@ impl Forwarding<'_> {
             };
             self.replica = Some(replica.index);
             let again = repeatable.then(|| clone_without_body(&request));
+            if self.version == Version::HTTP_11 {
+                interim::relay(&mut request, client.last_request.clone());
+            }
             let replica_guard = ReplicaGuard::new(permit.clone(), replica.clone());
             let mut answer =
                 std::pin::pin!(self.attempt(request, replica_guard, reuse, upgrade.clone()));

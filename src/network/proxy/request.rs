@@ -63,13 +63,13 @@ pub(super) async fn handle_request(
         from,
         secure: headers::is_secure(&request.headers, &client.origin),
         is_grpc: headers::is_grpc(&request),
+        version: request.version,
         replica: None,
     };
-    let version = request.version;
     headers::rewrite_request(&mut request, &host, &client.origin, forwarded);
     let response = if let Some(rules) = &backend.rules {
         // Boxed, so that routes without rules don't carry its state.
-        Box::pin(rules.apply(forwarding, version, request, body)).await
+        Box::pin(rules.apply(forwarding, request, body)).await
     } else if let Some(redirect) = redirect(&forwarding, &request) {
         redirect
     } else {
@@ -78,6 +78,7 @@ pub(super) async fn handle_request(
             .await
             .unwrap_or_else(|error| error.respond(shared, Some(&backend), from))
     };
+    client.last_request.interim.close().await;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         client.last_request.clear();
     }

@@ -148,6 +148,7 @@ fn start_orch(replica: SocketAddr, expose: &str, config: Config) {
         restricted,
         ..Default::default()
     };
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let (services, env) = (Services::default(), Env::machine());
     services.apply(v1::Services { all: true, services: vec![service], ..Default::default() });
     let issuer = Arc::new(UntrustedIssuer(env.clock.clone()));
@@ -418,4 +419,20 @@ async fn timeouts_are_settings() {
     assert_eq!(slow.status().await, 408);
     slow.read_until("nothing for 1s").await;
     assert_eq!(soon(idle.0.read(&mut [0])).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn early_hints_reach_the_client_before_the_response() {
+    let hints = "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n";
+    for program in [HAPROXY, ORCH] {
+        let fixture = Fixture::start(program, &[]).await;
+        let mut client = fixture.client(GET).await;
+        let mut replica = fixture.accept().await;
+        replica.head().await;
+        for part in [hints, &format!("{hints}{OK}")] {
+            replica.send(part).await;
+            assert_eq!(client.head().await, hints);
+        }
+        assert_eq!(client.status().await, 200);
+    }
 }

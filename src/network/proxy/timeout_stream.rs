@@ -12,10 +12,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::interim::InterimQueue;
 use super::request_target::TargetEscaper;
 use crate::model::proxy::ProxyTimeouts;
 
@@ -34,6 +35,7 @@ pub(super) struct LastRequest {
     number: AtomicU64,
     /// Its number until its body has been read, then 0.
     unread_body: AtomicU64,
+    pub(super) interim: InterimQueue,
 }
 
 impl LastRequest {
@@ -75,6 +77,8 @@ pub(super) struct TimeoutStream<S> {
     escaper: (u64, TargetEscaper),
     /// Its output that has not been read yet.
     escaped: Bytes,
+    /// Informational responses that are being written.
+    interim: Bytes,
     last_read: Instant,
     /// A byte that was read while watching for the end.
     read_ahead: Option<u8>,
@@ -93,6 +97,7 @@ impl<S> TimeoutStream<S> {
             timeouts,
             escaper: (0, TargetEscaper::Method),
             escaped: Bytes::new(),
+            interim: Bytes::new(),
             last_read: Instant::now(),
             read_ahead: None,
             half_closed_timer: None,
@@ -206,6 +211,19 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
     }
 }
 
+impl<S: AsyncWrite + Unpin> TimeoutStream<S> {
+    fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.interim.is_empty() {
+            let done = Pin::new(&mut self.stream).poll_write(cx, &self.interim);
+            match ready!(self.with_write_timeout(cx, done))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.interim.advance(written),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -248,6 +266,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
         self.on_write();
         let done = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.with_write_timeout(cx, done)
@@ -258,6 +277,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
         self.on_write();
         let done = Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
         self.with_write_timeout(cx, done)
@@ -268,6 +288,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_interim(cx))?;
+        // hyper flushes once it has written all that it has.
+        self.interim = self.last_request.interim.take(cx);
+        ready!(self.poll_interim(cx))?;
         let done = Pin::new(&mut self.stream).poll_flush(cx);
         self.check_client(cx)?;
         self.with_write_timeout(cx, done)

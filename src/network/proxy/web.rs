@@ -22,6 +22,7 @@ use super::proxy_protocol::{self, AddressPair};
 use super::request::{ClientConn, handle_request};
 use super::timeout_stream::TimeoutStream;
 use super::workers::AcceptedConn;
+use super::write_batch::BatchedStream;
 use super::{Shared, client_hello, tcp};
 use crate::limits::{PROXY_HEAD_BYTES_MAX, PROXY_HEADERS_MAX, PROXY_STREAMS_MAX};
 use crate::model::expose::Mode;
@@ -40,15 +41,23 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
         let addresses = addresses(&shared, &mut stream, from).await?;
         io::Result::Ok((addresses, open(&shared, stream, kind).await?))
     };
-    let ((peer, local), (stream, backend)) =
+    let ((peer, local), (stream, handling)) =
         match timeout(HANDSHAKE_TIMEOUT, Box::pin(opening)).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(error)) => return tracing::trace!(%from, %error, "a connection did not begin"),
             Err(_) => return,
         };
-    if let Some(backend) = backend {
-        return Box::pin(tcp::forward_connection(&shared, &backend, stream, (peer, local))).await;
-    }
+    let (stream, batch): (Connection, _) = match handling {
+        Handling::Relay(backend) => {
+            return Box::pin(tcp::forward_connection(&shared, &backend, stream, (peer, local)))
+                .await;
+        }
+        Handling::Http => (stream, None),
+        Handling::Http2 => {
+            let batch = BatchedStream::new(stream);
+            (Box::new(batch.clone()), Some(batch))
+        }
+    };
     let origin = ClientOrigin {
         address: peer.ip().to_string().parse().unwrap_or(HeaderValue::from_static("")),
         port: local.port().into(),
@@ -58,7 +67,13 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
     let port = if let ListenerKind::Service(port) = kind { Some(port) } else { None };
     let client =
         ClientConn { shared, thread, peer, local, last_request: Arc::default(), origin, port };
-    http(client.into(), stream).await;
+    let mut serving = std::pin::pin!(http(client.into(), stream));
+    let with_batches = std::future::poll_fn(|cx| {
+        let served = serving.as_mut().poll(cx);
+        batch.iter().try_for_each(|batch| batch.send(cx))?;
+        served.map(io::Result::Ok)
+    });
+    let _ = with_batches.await;
 }
 
 /// The two ends of a client's connection, which a balancer in front may state.
@@ -81,18 +96,28 @@ async fn addresses(
     Ok((canonical(pair.0), canonical(pair.1)))
 }
 
-/// The connection to read HTTP from, or with the service that gets it as it is.
+/// What is done with a connection.
+enum Handling {
+    /// This service gets it as it is.
+    Relay(Arc<Backend>),
+    /// Any version of HTTP.
+    Http,
+    /// As agreed in the TLS handshake.
+    Http2,
+}
+
+/// Ends TLS, unless a replica does.
 async fn open(
     shared: &Shared,
     stream: TcpStream,
     kind: ListenerKind,
-) -> io::Result<(Connection, Option<Arc<Backend>>)> {
+) -> io::Result<(Connection, Handling)> {
     let table = shared.table.load_full();
     let encrypted: Connection = match kind {
         ListenerKind::Https if table.has_passthrough => {
             let (name, stream) = client_hello::server_name(stream).await?;
             if let Some(backend) = name.and_then(|name| table.passthrough(&name)) {
-                return Ok((stream, Some(backend.clone())));
+                return Ok((stream, Handling::Relay(backend.clone())));
             }
             stream
         }
@@ -101,12 +126,18 @@ async fn open(
             let backend = table.ports.get(&port).ok_or(io::ErrorKind::NotFound)?;
             return Ok((
                 Box::new(stream),
-                (backend.exposed.mode != Mode::Http).then(|| backend.clone()),
+                if backend.exposed.mode == Mode::Http {
+                    Handling::Http
+                } else {
+                    Handling::Relay(backend.clone())
+                },
             ));
         }
-        ListenerKind::Http | ListenerKind::Udp => return Ok((Box::new(stream), None)),
+        ListenerKind::Http | ListenerKind::Udp => return Ok((Box::new(stream), Handling::Http)),
     };
-    Ok((Box::new(shared.certificates.accept(shared, encrypted).await?), None))
+    let stream = shared.certificates.accept(shared, encrypted).await?;
+    let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+    Ok((Box::new(stream), if is_http2 { Handling::Http2 } else { Handling::Http }))
 }
 
 async fn http(client: Arc<ClientConn>, stream: Connection) {

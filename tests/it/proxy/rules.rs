@@ -28,7 +28,7 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     let job =
         web(1, 1, "expose: { http: { host: web.example, auth: { basic: { secret: admins } } } }");
     put("ann:first").ok();
-    cluster.orch(&["run", &file("web.yaml", &job)]).code(1).says(&["line 1 has no hash"]);
+    cluster.orch(&["run", &file("web.yaml", &job)]).code(4).says(&["line 1 has no hash"]);
     put(&htpasswd("first")).ok();
     cluster.run(&job);
     let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
@@ -43,7 +43,7 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     };
     expect("first", 200);
     expect("second", 401);
-    put("ann:second").code(1).says(&["the password file of job"]);
+    put("ann:second").code(4).says(&["the password file of job"]);
     put(&htpasswd("second")).ok();
     expect("second", 200);
     expect("first", 401);

@@ -60,20 +60,14 @@ impl HttpRules {
         }
     }
 
-    /// Answers a request, which the client sent in this version of HTTP.
     pub(in crate::proxy) async fn apply(
         &self,
         mut of: Forwarding<'_>,
-        version: Version,
         mut request: request::Parts,
         body: Incoming,
     ) -> Response<ResponseBody> {
-        let mut entry = of
-            .backend
-            .exposed
-            .rules
-            .access_log
-            .then(|| AccessEntry::begin(&of, version, &mut request));
+        let mut entry =
+            of.backend.exposed.rules.access_log.then(|| AccessEntry::begin(&of, &mut request));
         let outcome = self.forward(&mut of, request, body, entry.as_mut()).await;
         if let (Some(entry), Err(error)) = (&mut entry, &outcome) {
             entry.error = Some(error.to_string());

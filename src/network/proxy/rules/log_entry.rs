@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http::header::USER_AGENT;
-use http::{HeaderName, Response, Version, request};
+use http::{HeaderName, Response, request};
 use hyper::body::{Body, Frame, SizeHint};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -63,11 +63,7 @@ fn field(bytes: impl AsRef<[u8]>) -> String {
 
 impl AccessEntry {
     /// Also gives the request its ID, unless a trusted proxy has.
-    pub(super) fn begin(
-        of: &Forwarding<'_>,
-        version: Version,
-        request: &mut request::Parts,
-    ) -> Self {
+    pub(super) fn begin(of: &Forwarding<'_>, request: &mut request::Parts) -> Self {
         let clock = &of.client.shared.rules.clock;
         let given = request.headers.get(REQUEST_ID).filter(|_| of.client.origin.trusted);
         let request_id =
@@ -84,7 +80,7 @@ impl AccessEntry {
             method: field(request.method.as_str()),
             host: field(of.host),
             path: field(request.uri.path()),
-            protocol: format!("{version:?}"),
+            protocol: format!("{:?}", of.version),
             status: CLIENT_CLOSED,
             bytes: 0,
             upstream_ms: None,

@@ -1,0 +1,73 @@
+//! Passes informational responses such as `103 Early Hints` to HTTP/1.1 clients. hyper's server can't
+//! send them, so `timeout_stream` writes them while hyper has nothing to write.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::task::Context;
+
+use bytes::Bytes;
+use futures::task::AtomicWaker;
+use http::{HeaderMap, Request, StatusCode};
+
+use super::bodies::RequestBody;
+use super::headers::remove_hop_by_hop;
+use super::lock;
+use super::timeout_stream::LastRequest;
+use crate::limits::PROXY_HEAD_BYTES_MAX;
+
+/// The encoded responses that wait for a client.
+#[derive(Debug, Default)]
+pub(super) struct InterimQueue {
+    /// Whether the final response is still to come.
+    is_open: AtomicBool,
+    bytes: Mutex<Vec<u8>>,
+    connection: AtomicWaker,
+}
+
+/// Handles the informational responses to one attempt of a request.
+pub(super) fn relay(request: &mut Request<RequestBody>, client: Arc<LastRequest>) {
+    let (continued, number) = (request.body().continue_signal(), client.number());
+    client.interim.is_open.store(true, Relaxed);
+    hyper::ext::on_informational(request, move |response| match response.status() {
+        // The client gets its own when the body is first read.
+        StatusCode::CONTINUE => continued.iter().for_each(|signal| signal.notify_one()),
+        status if number == client.number() => {
+            client.interim.push(status, response.headers().clone())
+        }
+        _ => {}
+    });
+}
+
+impl InterimQueue {
+    fn push(&self, status: StatusCode, mut headers: HeaderMap) {
+        let mut bytes = lock(&self.bytes);
+        if !self.is_open.load(Relaxed) || bytes.len() > PROXY_HEAD_BYTES_MAX {
+            return;
+        }
+        remove_hop_by_hop(&mut headers);
+        bytes.extend(format!("HTTP/1.1 {status}\r\n").as_bytes());
+        for (name, value) in &headers {
+            bytes.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
+        }
+        bytes.extend(b"\r\n");
+        self.connection.wake();
+    }
+
+    /// Takes what waits, and wakes the task when there is more.
+    pub(super) fn take(&self, cx: &Context<'_>) -> Bytes {
+        if !self.is_open.load(Relaxed) {
+            return Bytes::new();
+        }
+        self.connection.register(cx.waker());
+        std::mem::take(&mut *lock(&self.bytes)).into()
+    }
+
+    /// Before the final response: gives the connection one turn to send what waits.
+    pub(super) async fn close(&self) {
+        if !lock(&self.bytes).is_empty() {
+            tokio::task::yield_now().await;
+            lock(&self.bytes).clear();
+        }
+        self.is_open.store(false, Relaxed);
+    }
+}

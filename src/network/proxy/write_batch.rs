@@ -1,0 +1,71 @@
+//! Batches the writes of an HTTP/2 connection. h2 flushes after each frame with data, which takes a
+//! TLS record and a system call for each response.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+
+use super::lock;
+use crate::net::Connection;
+
+/// One TLS record.
+const BATCH_BYTES: usize = 16 << 10;
+
+/// A stream that ignores flushes. Its task calls [`send`](Self::send) on a clone before it sleeps.
+#[derive(Debug, Clone)]
+pub(super) struct BatchedStream(Arc<Mutex<BufWriter<Connection>>>);
+
+impl BatchedStream {
+    pub(super) fn new(stream: Connection) -> Self {
+        Self(Arc::new(Mutex::new(BufWriter::with_capacity(BATCH_BYTES, stream))))
+    }
+
+    /// Writes what it can, and wakes the task for the rest.
+    pub(super) fn send(&self, cx: &mut Context<'_>) -> io::Result<()> {
+        let _ = Pin::new(&mut *lock(&self.0)).poll_flush(cx)?;
+        Ok(())
+    }
+}
+
+impl AsyncRead for BatchedStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut *lock(&self.0)).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for BatchedStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *lock(&self.0)).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *lock(&self.0)).poll_shutdown(cx)
+    }
+}
