@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::liveness::LivenessCheck;
+use super::write_batch::write_joined;
 
 #[derive(Debug)]
 pub(super) struct ReplicaStream {
@@ -64,7 +65,7 @@ impl AsyncWrite for ReplicaStream {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.liveness.on_write(&this.stream)?;
-        let written = Pin::new(&mut this.stream).poll_write_vectored(cx, parts);
+        let written = write_joined(&mut this.stream, cx, parts);
         // The task need not read again before the timer expires.
         this.liveness.poll(&this.stream, cx)?;
         match written {

@@ -18,6 +18,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::interim::InterimQueue;
 use super::request_target::TargetEscaper;
+use super::write_batch::write_joined;
 use crate::model::proxy::ProxyTimeouts;
 
 /// The HTTP/2 connection preface.
@@ -279,7 +280,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(cx))?;
         self.on_write();
-        let done = Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
+        let done = write_joined(&mut self.stream, cx, parts);
         self.with_write_timeout(cx, done)
     }
 

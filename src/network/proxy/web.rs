@@ -149,8 +149,9 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
         // `TimeoutStream` detects a client that has given up.
         .half_close(true)
         .header_read_timeout(timeouts.idle)
-        .max_buf_size(PROXY_HEAD_BYTES_MAX)
-        .max_headers(PROXY_HEADERS_MAX);
+        .max_buf_size(PROXY_HEAD_BYTES_MAX);
+    // hyper's default. Setting it makes hyper initialize a table for each request.
+    const { assert!(PROXY_HEADERS_MAX == 100) };
     builder
         .http2()
         .timer(TokioTimer::new())

@@ -1,5 +1,5 @@
-//! Batches the writes of an HTTP/2 connection. h2 flushes after each frame with data, which takes a
-//! TLS record and a system call for each response.
+//! Joins small writes. Above all, h2 flushes after each frame with data, which takes a TLS record and
+//! a system call for each response.
 
 use std::io;
 use std::pin::Pin;
@@ -13,6 +13,21 @@ use crate::net::Connection;
 
 /// One TLS record.
 const BATCH_BYTES: usize = 16 << 10;
+
+/// Writes a small message in one piece: `send` costs the kernel less than `writev`.
+pub(super) fn write_joined(
+    stream: &mut (impl AsyncWrite + Unpin),
+    cx: &mut Context<'_>,
+    parts: &[io::IoSlice<'_>],
+) -> Poll<io::Result<usize>> {
+    match parts {
+        [whole] => Pin::new(stream).poll_write(cx, whole),
+        [head, body] if head.len() + body.len() <= 2048 => {
+            Pin::new(stream).poll_write(cx, &[&**head, body].concat())
+        }
+        _ => Pin::new(stream).poll_write_vectored(cx, parts),
+    }
+}
 
 /// A stream that ignores flushes. Its task calls [`send`](Self::send) on a clone before it sleeps.
 #[derive(Debug, Clone)]
