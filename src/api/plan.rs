@@ -12,7 +12,7 @@ use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
-use super::from_state::workflow_warnings;
+use super::from_state::{expose, workflow_warnings};
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
@@ -69,6 +69,12 @@ pub(super) async fn plan_jobs(
         Ok((copy.plan_file(&specs, &changes)?, specs))
     });
     let (mut jobs, specs) = planned.await?;
+    for (plan, spec) in jobs.iter_mut().zip(&specs) {
+        if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
+            plan.warnings
+                .extend(view.state.secrets().check(spec).err().map(|missing| missing.message));
+        }
+    }
     let nodes = jobs.iter().map(|plan| plan.placements.first()?.node.parse().ok());
     let placed: Vec<_> = specs.iter().zip(nodes).collect();
     for (plan, warnings) in
@@ -126,6 +132,7 @@ impl DryRun {
         let spec = format::to_stored(spec.clone(), self.state.format());
         let spec = Arc::new(spec);
         said.extend(warnings(&self.state, &spec));
+        said.extend(expose::warnings(&self.state, &spec));
         for scan in self.state.scans_for(&spec) {
             let ((_, policy), image) = &scan;
             said.push(format!("the scanner of policy {policy} will be asked about {image}"));

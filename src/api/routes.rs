@@ -10,7 +10,6 @@ use super::page;
 use super::permissions::{Route, route};
 use super::proxies::add_port_problems;
 use super::view::Page;
-use super::view::job::ExposedPort;
 use super::view::query::ListJobs;
 use super::view::route::RouteRow;
 use crate::model::expose::ExposeSpec;
@@ -61,11 +60,8 @@ fn row(
     let taken = exposed.route_keys().filter(|place| {
         exposed.standby.is_some() && state.jobs_ahead(id, exposed, place).next().is_some()
     });
-    let mut port = ExposedPort {
-        port: name.to_string(),
-        places: exposed.route_keys().map(|place| place.to_string()).collect(),
-        problems: taken.map(|place| format!("waits for {place}, which another job has")).collect(),
-    };
+    let mut port = super::from_state::expose::port(state, job.spec(), name, exposed);
+    port.problems.extend(taken.map(|place| format!("waits for {place}, which another job has")));
     add_port_problems(std::slice::from_mut(&mut port), job.spec(), proxies);
     let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));
     RouteRow {

@@ -11,7 +11,7 @@ use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use super::from_state::job::warnings;
-use super::from_state::workflow_warnings;
+use super::from_state::{expose, workflow_warnings};
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
@@ -224,7 +224,13 @@ pub(super) async fn to_stored_format(context: &Context, spec: JobSpec) -> Result
 /// Warnings need no linearizable read: nodes change at any time.
 async fn warn(context: &Context, spec: Arc<JobSpec>, bytes: usize) -> Result<Vec<String>, Problem> {
     let view = context.view(ConsistencyChoice::Stale).await?;
-    match context.work.parse(bytes, move || warnings(&view.state, &spec)).await {
+    match context
+        .work
+        .parse(bytes, move || {
+            [warnings(&view.state, &spec), expose::warnings(&view.state, &spec)].concat()
+        })
+        .await
+    {
         // The job is submitted, so that the request must not look refused.
         Err(problem) if problem.code == "throttled" => {
             Ok(vec!["the server is busy and has not checked the job for warnings".to_owned()])

@@ -23,6 +23,7 @@ pub use super::lifecycle::{
 use super::name::{GroupName, JobId, JobName, PortName, ProjectName, TaskName};
 pub use super::options::{Device, LogRetention, MetricsSource, NetworkMode, TaskOptions, Ulimit};
 use super::resources::{ResourceRequest, Resources};
+use super::route_rules::RouteRules;
 use super::secret::SecretName;
 use super::time::Millis;
 use super::workflow::{StepAction, WebhookTarget, Workflow};
@@ -332,6 +333,14 @@ impl JobSpec {
             .flat_map(|task| task.options.secrets.names())
             .chain(webhook)
             .chain(self.password_secrets())
+    }
+
+    /// The rules of the ports that have some.
+    pub fn route_rules(&self) -> impl Iterator<Item = (&PortName, &RouteRules)> {
+        self.expose
+            .iter()
+            .map(|(port, exposed)| (port, &exposed.rules))
+            .filter(|(_, rules)| !rules.is_empty())
     }
 
     /// The secrets with the passwords for its routes.

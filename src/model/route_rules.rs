@@ -74,6 +74,14 @@ impl RouteRules {
         !self.allow.is_empty() || self.auth.is_some()
     }
 
+    /// Whether a request that has passed these rules may go to the replicas of a job that shares the
+    /// route with `other` rules.
+    pub fn may_serve(&self, other: &Self) -> bool {
+        (other.allow.is_empty() || self.allow == other.allow)
+            && (other.auth.is_none() || self.auth == other.auth)
+            && (self.upstream, self.proxy_protocol) == (other.upstream, other.proxy_protocol)
+    }
+
     /// The secret with the passwords of its users.
     pub fn password_secret(&self) -> Option<&SecretName> {
         match &self.auth {
@@ -188,5 +196,22 @@ impl fmt::Display for RateLimit {
             Some((unit, _)) => write!(f, "{}/{unit}", self.count),
             None => write!(f, "{}/{}", self.count, self.period),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sharing_a_route_bypasses_no_restriction() {
+        let open = RouteRules::default();
+        let listed = RouteRules { allow: vec!["::1".parse().unwrap()], ..open.clone() };
+        let auth = Some(RouteAuth::Basic { users: UserSource::Lines(Vec::new()), realm: None });
+        let locked = RouteRules { auth, ..open.clone() };
+        assert!(locked.may_serve(&locked) && locked.may_serve(&open));
+        assert!(
+            !listed.may_serve(&locked) && !locked.may_serve(&listed) && !open.may_serve(&locked)
+        );
     }
 }

@@ -54,6 +54,11 @@ impl State {
         self.route_owners.get(place)?.iter().next()
     }
 
+    /// All jobs that claim a route.
+    pub fn route_claimants(&self, place: &RouteKey) -> impl Iterator<Item = &JobId> + use<'_> {
+        self.route_owners.get(place).into_iter().flatten()
+    }
+
     /// The jobs that precede `id` on a route, if it were exposed like this: all that don't share
     /// it, except for those that came later and wait.
     pub fn jobs_ahead<'s>(

@@ -134,10 +134,14 @@ impl Job {
         self.versions.iter().find(|known| known.version == version)
     }
 
-    /// The version to which a rollback goes: `to`, or the last healthy one that runs something else.
+    /// The version to which a rollback goes: `to`, or the last healthy one that runs something else
+    /// or has other rules for its routes.
     pub fn rollback_target(&self, to: Option<u64>) -> Option<&JobVersion> {
-        let is_target =
-            |known: &&JobVersion| known.was_healthy && !self.runs_current(known.version);
+        let is_target = |known: &&JobVersion| {
+            known.was_healthy
+                && !(self.runs_current(known.version)
+                    && known.spec.route_rules().eq(self.spec().route_rules()))
+        };
         to.map_or_else(|| self.versions.iter().rev().find(is_target), |to| self.version(to))
     }
 

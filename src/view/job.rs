@@ -132,7 +132,10 @@ pub struct ExposedPort {
     pub port: String,
     /// Where it is exposed: a host name with a path, or `port 10000`.
     pub places: Vec<String>,
-    /// Proxies on which a port for it is not open, and why.
+    /// The keys of the rules that apply to it, such as `auth`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<String>,
+    /// Proxies on which a port for it is not open, and warnings about its rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }

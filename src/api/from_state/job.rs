@@ -260,7 +260,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
             .flat_map(|alloc| failures_of(state, alloc))
             .take(API_FAILURES_SHOWN_MAX)
             .collect(),
-        exposed: exposed(job),
+        exposed: exposed(state, job),
         runs: runs.map(|one| run::row(state, now, one)).collect(),
         schedules: run::schedules(state, now, id, job),
         unmet: job.current().marathon.as_ref().map(|known| known.unmet.clone()).unwrap_or_default(),
@@ -293,14 +293,9 @@ fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
 }
 
 /// Where proxies expose the ports of a job.
-fn exposed(job: &Job) -> Vec<ExposedPort> {
+fn exposed(state: &State, job: &Job) -> Vec<ExposedPort> {
     let ports = job.spec().expose.iter().filter(|_| job.active());
-    let ports = ports.map(|(port, how)| ExposedPort {
-        port: port.to_string(),
-        places: how.route_keys().map(|place| place.to_string()).collect(),
-        problems: Vec::new(),
-    });
-    ports.collect()
+    ports.map(|(name, exposed)| super::expose::port(state, job.spec(), name, exposed)).collect()
 }
 
 /// Unplaced replicas that could be placed now, by number.

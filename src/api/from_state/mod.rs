@@ -6,6 +6,7 @@ pub(super) mod diff;
 mod drain;
 pub(super) mod endpoint;
 pub(super) mod event;
+pub(crate) mod expose;
 pub(super) mod graph;
 pub(super) mod image;
 pub(super) mod job;

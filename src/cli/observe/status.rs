@@ -195,6 +195,9 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     ));
     for exposed in &status.exposed {
         text.push_str(&format!("exposed: {} as {}\n", exposed.port, exposed.places.join(", ")));
+        if !exposed.rules.is_empty() {
+            text.push_str(&format!("  with {}\n", exposed.rules.join(", ")));
+        }
         for problem in &exposed.problems {
             text.push_str(&format!("  {}\n", printable(problem)));
         }

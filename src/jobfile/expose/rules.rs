@@ -48,7 +48,7 @@ pub(super) fn read(
         rate_limit: fields
             .get("rate_limit")
             .and_then(|item| item.parsed(report, "a rate, for example 100/s")),
-        max_body: fields.get("max_body").and_then(|item| item.bytes(report, 1)),
+        max_body: fields.get("max_body").and_then(|item| item.bytes(report, 0)),
         redirect_from: texts(fields, "redirect_from", "a host name", report),
         ..RouteRules::default()
     };
@@ -90,6 +90,12 @@ fn check_combinations(
     let is_wildcard = |host: &HostPattern| host.domain().is_some();
     let has_path = exposed.paths.iter().any(|path| *path != PathPrefix::default());
     refuse("strip_prefix", rules.strip_prefix && !has_path, "has no path to remove; add path");
+    refuse("max_body", rules.max_body == Some(0), "is 0; remove it to allow any size");
+    refuse(
+        "redirect_from",
+        rules.redirect_from.iter().any(|name| exposed.hosts.contains(name)),
+        "has a name of host; remove it there",
+    );
     for key in ["ca", "insecure", "server_name"] {
         refuse(key, rules.upstream != Upstream::Https, "applies to TLS only; set upstream: https");
     }

@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::{duration, one_or_list, put, put_unless_empty};
 use crate::model::expose::{Balance, ExposeSpec, Mode, ServicePort};
+use crate::model::resources::ByteSize;
 use crate::model::route_rules::{RouteAuth, RouteRules, Upstream, UserSource};
 
 pub(super) fn expose(exposed: &ExposeSpec) -> Value {
@@ -54,7 +55,7 @@ fn put_rules(map: &mut Map<String, Value>, rules: &RouteRules) {
         ("allow", json!(rules.allow)),
         ("auth", json!(rules.auth.as_ref().map(auth))),
         ("rate_limit", json!(rules.rate_limit.map(|rate| rate.to_string()))),
-        ("max_body", json!(rules.max_body)),
+        ("max_body", json!(rules.max_body.map(size))),
         ("compress", json!(rules.compress)),
         ("redirect_from", json!(rules.redirect_from)),
         ("access_log", json!(rules.access_log)),
@@ -64,6 +65,12 @@ fn put_rules(map: &mut Map<String, Value>, rules: &RouteRules) {
     if rules.without_acme {
         put(map, "acme", json!(false));
     }
+}
+
+/// With a unit, if that is exact.
+fn size(bytes: u64) -> Value {
+    let text = ByteSize(bytes).to_string();
+    if text.contains('.') { json!(bytes) } else { json!(text) }
 }
 
 fn auth(auth: &RouteAuth) -> Value {

@@ -57,17 +57,28 @@ impl Connector<'_> {
         if rules.upstream != Upstream::Https {
             return Ok(stream);
         }
-        let failed =
-            |why: String| io::Error::other(format!("TLS: {why}; check ca and server_name"));
+        let failed = |why: String| io::Error::other(format!("TLS: {why}"));
         let tls = self
             .backend
             .tls
             .get_or_init(|| UpstreamTls::new(self.backend).map_err(|error| error.to_string()));
-        let tls = tls.as_ref().map_err(|why| failed(why.clone()))?;
+        let tls = tls.as_ref().map_err(|why| failed(format!("{why}; check ca")))?;
         let connector = TlsConnector::from(tls.configs[usize::from(is_http2)].clone());
         let stream =
             timeout(HANDSHAKE_TIMEOUT, connector.connect(tls.name.clone(), stream)).await?;
-        Ok(Box::new(stream.map_err(|error| failed(error.to_string()))?))
+        Ok(Box::new(stream.map_err(|error| failed(explain(&error)))?))
+    }
+}
+
+/// A failed handshake, with its remedy.
+fn explain(error: &io::Error) -> String {
+    use rustls::CertificateError::{Other, UnknownIssuer};
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(Other(_) | UnknownIssuer)) => {
+            format!("its certificate is self-signed or not trusted ({error}); check ca")
+        }
+        Some(rustls::Error::InvalidCertificate(_)) => format!("{error}; check ca and server_name"),
+        _ => format!("{error}; if the replica has no TLS, remove upstream: https"),
     }
 }
 

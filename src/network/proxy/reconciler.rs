@@ -121,6 +121,7 @@ fn set_shared_replicas(known: &ServiceCatalog, backends: &Backends) {
         for backend in group {
             let shares = |other: &&Backend| {
                 other.job != backend.job
+                    && backend.exposed.rules.may_serve(&other.exposed.rules)
                     && backend.exposed.route_keys().any(|at| other.exposed.has_route(&at))
             };
             set_replicas(known, backend, &group.iter().copied().filter(shares).collect::<Vec<_>>());

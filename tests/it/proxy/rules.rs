@@ -27,6 +27,14 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     let put = |text: &str| cluster.orch(&["secret", "put", "admins", &file("admins", text)]);
     let job =
         web(1, 1, "expose: { http: { host: web.example, auth: { basic: { secret: admins } } } }");
+    let doubtful = "expose: { http: { host: a, port: 81, redirect_to_https: true, \
+                    headers: { request: { Host: $host } }, auth: { forward: 'http://sso.default.orch' } } }";
+    cluster.orch(&["plan", &file("web.yaml", &web(1, 1, doubtful))]).says(&[
+        "no $variables",
+        "has no TLS",
+        "until job sso",
+    ]);
+    cluster.orch(&["plan", &file("web.yaml", &job)]).says(&["secret admins"]);
     put("ann:first").ok();
     cluster.orch(&["run", &file("web.yaml", &job)]).code(4).says(&["line 1 has no hash"]);
     put(&htpasswd("first")).ok();
@@ -47,6 +55,14 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     put(&htpasswd("second")).ok();
     expect("second", 200);
     expect("first", 401);
+    // A rollback undoes the last change of rules, and no more.
+    for rules in ["compress: true, auth:", "allow: 192.0.2.1, auth:"] {
+        cluster.run(&job.replace("auth:", rules));
+    }
+    expect("second", 403);
+    cluster.orch(&["rollback", "web"]).ok();
+    cluster.orch(&["status", "web"]).ok().says(&["with auth, compress"]);
+    expect("second", 200);
     wait_until("the refusal in the log", LONG, || {
         let log = cluster.orch(&["logs", "--proxy", "web", "--where", "status=401"]).stdout;
         if log.contains("needs a valid user") { Ok(()) } else { Err(log) }

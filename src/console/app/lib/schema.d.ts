@@ -842,8 +842,10 @@ export interface components {
             places: string[];
             /** @description The port's name. */
             port: string;
-            /** @description Proxies on which a port for it is not open, and why. */
+            /** @description Proxies on which a port for it is not open, and warnings about its rules. */
             problems?: string[];
+            /** @description The keys of the rules that apply to it, such as `auth`. */
+            rules?: string[];
         };
         /** @description The last failure of a replica. */
         Failure: {

@@ -47,7 +47,7 @@ async fn upstream_https_verifies_the_replica_and_h2c_speaks_http_2() {
         let mut client = fixture.client(GET).await;
         let Some(seen) = seen else {
             assert_eq!(client.status().await, 502);
-            client.read_until("check ca and server_name").await;
+            client.read_until("check ca").await;
             continue;
         };
         assert!(fixture.respond(CLOSING_OK).await.contains(seen), "{upstream}");

@@ -1,0 +1,76 @@
+//! Exposed ports, and warnings about rules that are valid but may not do what was meant.
+
+use crate::model::agent::DOMAIN;
+use crate::model::expose::{ExposeSpec, Mode};
+use crate::model::job::JobSpec;
+use crate::model::name::{JobId, PortName};
+use crate::model::route_rules::RouteAuth;
+use crate::state::State;
+use crate::view::job::ExposedPort;
+
+pub(crate) fn port(
+    state: &State,
+    spec: &JobSpec,
+    name: &PortName,
+    exposed: &ExposeSpec,
+) -> ExposedPort {
+    let passthrough = (exposed.mode == Mode::Tls).then_some("mode: tls");
+    ExposedPort {
+        port: name.to_string(),
+        places: exposed.route_keys().map(|place| place.to_string()).collect(),
+        rules: passthrough.into_iter().chain(exposed.rules.keys()).map(str::to_owned).collect(),
+        problems: problems(state, spec, exposed),
+    }
+}
+
+pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+    let ports = spec.expose.iter();
+    ports
+        .flat_map(|(port, exposed)| {
+            problems(state, spec, exposed)
+                .into_iter()
+                .map(move |problem| format!("expose.{port}: {problem}"))
+        })
+        .collect()
+}
+
+fn problems(state: &State, spec: &JobSpec, exposed: &ExposeSpec) -> Vec<String> {
+    let (rules, mut found) = (&exposed.rules, Vec::new());
+    for (name, value) in rules.request_headers.iter().chain(&rules.response_headers) {
+        if value.split('$').skip(1).any(|rest| rest.starts_with(char::is_lowercase)) {
+            found.push(format!("header {name} is sent as written; proxies have no $variables"));
+        }
+    }
+    if rules.auth.is_some() && exposed.redirect_to_https && exposed.port.is_some() {
+        found.push("its own port has no TLS and does not redirect; remove port".to_owned());
+    }
+    if let Some(job) = auth_job(spec, exposed).filter(|job| *job != spec.id())
+        && !state.job(&job).is_some_and(|job| job.active())
+    {
+        found.push(format!("requests get 503 until job {job} of auth.forward runs"));
+    }
+    let differing = exposed.share.iter().flat_map(|_| exposed.route_keys()).find_map(|place| {
+        state
+            .route_claimants(&place)
+            .filter(|other| other.project == spec.project && other.name != spec.name)
+            .find(|other| {
+                let mut theirs =
+                    state.job(other).into_iter().flat_map(|job| job.spec().expose.values());
+                theirs.any(|theirs| theirs.rules != *rules && theirs.has_route(&place))
+            })
+    });
+    found.extend(
+        differing.map(|other| {
+            format!("job {other} shares the route with other rules; give both the same")
+        }),
+    );
+    found
+}
+
+/// The job of the same project that `auth.forward` names.
+fn auth_job(spec: &JobSpec, exposed: &ExposeSpec) -> Option<JobId> {
+    let Some(RouteAuth::Forward { url, .. }) = &exposed.rules.auth else { return None };
+    let host = url.strip_prefix("http://")?.split([':', '/']).next()?;
+    let name = host.strip_suffix(&format!(".{}.{DOMAIN}", spec.project))?.parse().ok()?;
+    Some(JobId { project: spec.project.clone(), name })
+}
