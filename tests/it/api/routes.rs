@@ -19,7 +19,10 @@ fn routes_are_registered_with_their_description_alone() {
         let path = file.unwrap().path();
         if path.extension().is_some_and(|end| end == "rs") {
             let text = std::fs::read_to_string(&path).unwrap();
-            assert!(!text.contains(".route("), "{} goes around the document", path.display());
+            // The one call registers the list from which the document is generated.
+            let allowed = usize::from(path.ends_with("router.rs"));
+            let calls = text.matches(".route(").count();
+            assert_eq!(calls, allowed, "{} goes around the document", path.display());
         }
     }
 }
