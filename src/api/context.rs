@@ -193,7 +193,11 @@ impl Context {
                 .map_err(|error| ProposeError::TooLarge(error.to_string()))?,
             None => command.into(),
         };
-        let state = self.consensus.views().borrow().state.clone();
+        let mut state = self.consensus.views().borrow().state.clone();
+        if request.command.format() > state.format() {
+            // After a restart, this server may not have applied the cluster's format yet.
+            state = self.newest().await?.state;
+        }
         let request = if state.needs_bounds_check(&request.command) {
             let state = self.newest().await?.state;
             blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
