@@ -148,7 +148,9 @@ impl Outbox {
 fn text_bytes(report: &AllocReport) -> usize {
     let of_task = |task: &TaskState| {
         let checks = task.liveness.iter().chain(&task.readiness);
-        let said: usize = checks.map(|result| result.message.len()).sum();
+        let exits = task.exits.iter().flat_map(|exits| &exits.last).map(|exit| &exit.reason);
+        let texts = checks.map(|result| &result.message).chain(exits).chain([&task.scrape_error]);
+        let said: usize = texts.map(String::len).sum();
         let volumes = task.image.iter().flat_map(|image| &image.config.volumes);
         task.error.len() + task.output_tail.len() + said + volumes.map(String::len).sum::<usize>()
     };

@@ -3,6 +3,7 @@
 //! A stream has no queue: it reads the state's event log at the pace of its client. A client that
 //! falls behind the oldest event kept is disconnected with an error.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::context::{Context, INDEX_HEADER, StreamSlot};
 use super::error::Problem;
 use super::extract::Params;
-use super::from_state::event::{EventFilter, row};
+use super::from_state::event::EventFilter;
 use super::guard::ProjectScope;
 use super::permissions::{Route, route};
 use super::socket::bounded;
@@ -27,6 +28,7 @@ use super::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use super::view::event::{EventPage, EventRow};
 use super::view::query::EventsQuery;
 use super::view::time::Time;
+use super::work_queues::panicked;
 use crate::consensus::View;
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
@@ -36,6 +38,8 @@ use crate::state::{EventRecord, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] = &[route!(events, Read, Job, List)];
 
+/// Words of one filter. Internal.
+const TERMS_MAX: usize = 16;
 /// A WebSocket whose client reads nothing for this long is closed.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -59,6 +63,10 @@ pub(super) async fn events(
 ) -> Result<Response, Problem> {
     let filter = EventFilter {
         projects: listed,
+        failures: query.failures,
+        words: terms("find", query.find.as_deref(), ' ')?,
+        kinds: terms("kind", query.kind.as_deref(), ',')?,
+        changes: terms("change", query.change.as_deref(), ',')?,
         job: query
             .job
             .as_deref()
@@ -86,10 +94,16 @@ pub(super) async fn events(
         _ => since(&query, &headers)?,
     };
     if query.follow == Some(false) {
-        return page(&context, &filter, since, &query).await;
+        return page(&context, filter, since, &query).await;
     }
-    if query.limit.is_some() {
-        return Err(Problem::bad_request("?limit= requires ?follow=false"));
+    let of_pages = [
+        ("limit", query.limit.is_some()),
+        ("until_time", query.until_time.is_some()),
+        ("before", query.before.is_some()),
+        ("last", query.last),
+    ];
+    if let Some((name, _)) = of_pages.iter().find(|(_, is_set)| *is_set) {
+        return Err(Problem::bad_request(format!("?{name}= requires ?follow=false")));
     }
     let slot = context.stream_slot()?;
     let views = context.consensus.event_views();
@@ -125,6 +139,19 @@ pub(super) async fn events(
     }
 }
 
+/// The parts of a parameter, in lower case.
+fn terms(name: &str, text: Option<&str>, separator: char) -> Result<Vec<String>, Problem> {
+    let parts =
+        text.unwrap_or_default().split(separator).map(str::trim).filter(|part| !part.is_empty());
+    let terms: Vec<_> = parts.take(TERMS_MAX + 1).map(str::to_lowercase).collect();
+    if terms.len() > TERMS_MAX {
+        return Err(Problem::bad_request(format!(
+            "?{name}= has too many words; use at most {TERMS_MAX}"
+        )));
+    }
+    Ok(terms)
+}
+
 fn since(query: &EventsQuery, headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let Some(header) = headers.get("last-event-id") else { return Ok(query.since) };
     // A browser reconnects with the original URL and adds this header.
@@ -156,7 +183,7 @@ fn ahead_problem(since: u64, last: u64) -> Problem {
 
 async fn page(
     context: &Context,
-    filter: &EventFilter,
+    filter: EventFilter,
     since: Option<u64>,
     query: &EventsQuery,
 ) -> Result<Response, Problem> {
@@ -177,16 +204,31 @@ async fn page(
     if since > last {
         return Err(ahead_problem(since, last));
     }
-    let mut page = EventPage { items: Vec::new(), next_since: since };
-    for record in records {
-        if page.items.len() == limit {
-            break;
+    let until = query.until_time.as_deref().map(str::parse::<Time>).transpose();
+    let until = until.map_err(|error| Problem::bad_request(format!("?until_time=: {error}")))?;
+    let kept_since = view.state.events_kept_since().map(Time);
+    let mut page = EventPage { items: Vec::new(), next_since: since, earlier: 0, kept_since };
+    let (before, is_last) = (query.before, query.last);
+    let fill = move || {
+        let mut rows = VecDeque::new();
+        for record in records {
+            if rows.len() == limit && !is_last || before.is_some_and(|index| record.index >= index)
+            {
+                break;
+            }
+            page.next_since = record.index;
+            if until.is_none_or(|until| record.at <= until.0) {
+                rows.extend(filter.select(&record));
+            }
+            if rows.len() > limit {
+                rows.pop_front();
+                page.earlier += 1;
+            }
         }
-        page.next_since = record.index;
-        if filter.matches(&record.event) {
-            page.items.push(row(&record));
-        }
-    }
+        EventPage { items: rows.into(), ..page }
+    };
+    // A search renders every event that is kept.
+    let page = context.consensus.env().offload.run(fill).await.map_err(panicked)?;
     let headers = [(INDEX_HEADER, HeaderValue::from(view.applied_index))];
     Ok((headers, Json(page)).into_response())
 }
@@ -225,8 +267,8 @@ impl EventReader {
         loop {
             for record in self.batch.by_ref() {
                 self.since = record.index;
-                if self.filter.matches(&record.event) {
-                    return Ok(row(&record));
+                if let Some(row) = self.filter.select(&record) {
+                    return Ok(row);
                 }
             }
             self.batch = self.wait_for_more().await?.into_iter();

@@ -51,7 +51,9 @@ pub(super) async fn list_jobs(
             .state
             .jobs_after(ask.after.as_ref())
             .filter(|(id, _)| listed.includes(&id.project))
-            .map(|(id, known)| (id.clone(), job::row(&view.state, id, known)));
+            .map(|(id, known)| {
+                (id.clone(), job::row(&view.state, context.consensus.state_time(), id, known))
+            });
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
     .await

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::image::{Image, ImageChoice};
+use super::incident::ExitLog;
 use super::job::{JobSpec, Protocol};
 use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
@@ -357,6 +358,12 @@ pub struct TaskState {
     /// The result of its readiness check; none before the first one, or without a check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub readiness: Option<CheckResult>,
+    /// Its exits; none before the first one, from agents of release 0.2.0, and below format 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exits: Option<Box<ExitLog>>,
+    /// Why its own metrics can't be read; empty if they can, and below format 3.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub scrape_error: String,
 }
 
 /// The result of a check.
@@ -432,4 +439,14 @@ pub struct AllocReport {
     /// Its current activity or error, in one line; may be empty.
     #[serde(default)]
     pub message: String,
+}
+
+impl AllocReport {
+    /// Drops what agents always report and servers of format 2 can't store.
+    pub fn reduce_to_format_2(&mut self) {
+        for task in self.tasks.values_mut() {
+            task.exits = None;
+            task.scrape_error.clear();
+        }
+    }
 }

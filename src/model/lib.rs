@@ -22,6 +22,7 @@ pub mod fetch;
 pub mod health;
 pub mod htpasswd;
 pub mod image;
+pub mod incident;
 pub mod issuer;
 pub mod job;
 pub mod log_fields;

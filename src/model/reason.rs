@@ -71,6 +71,12 @@ reasons! {
     "node_returned" => NodeReturned,
     /// Its node is back with an empty data directory.
     "node_reset" => NodeReset,
+    /// A task was complete, or stopped as requested. `task` is empty if there is only one.
+    "task_exited" => TaskExited { task: Box<str>, how: Box<str> },
+    /// A task has failed.
+    "task_failed" => TaskFailed { task: Box<str>, how: Box<str> },
+    /// A task has exited more often between two reports than a report lists.
+    "exits_omitted" => ExitsOmitted { task: Box<str>, count: u32 },
     /// It failed too often, and is not rescheduled.
     "reschedules_exhausted" => ReschedulesExhausted { attempts: u64, within: Millis },
     /// The delay of its replacement was reset.

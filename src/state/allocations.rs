@@ -22,7 +22,8 @@ use super::{
     Reply, State, cost,
 };
 use crate::limits::{
-    ALLOCATION_NOTES_KEPT, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RUN_VALUES_BYTES_MAX,
+    ALLOCATION_NOTES_KEPT, EXIT_REASON_BYTES_MAX, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX,
+    RUN_VALUES_BYTES_MAX,
 };
 use crate::model::allocation::{
     AllocReport, AllocStatus, Allocation, Desired, Grant, Health, Note, StopReason, TaskState,
@@ -363,6 +364,9 @@ impl ApplyContext<'_> {
         };
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Placed, &Reason::NONE);
+        if let Some(failed) = previous.filter(|previous| previous.status == AllocStatus::Failed) {
+            self.record_reschedule(&failed);
+        }
         Some(id)
     }
 
@@ -561,7 +565,13 @@ impl ApplyContext<'_> {
             None
         };
         let Some(change) = change else { return };
-        let (id, job, message) = (alloc.id, alloc.job.clone(), alloc.message.clone());
+        let (id, job) = (alloc.id, alloc.job.clone());
+        let message = match alloc.desired {
+            Desired::Stop(why) if change == AllocChange::Health && !self.state.is_format_2() => {
+                Reason::Stopping { cause: Box::new(why.into()) }
+            }
+            _ => alloc.message.clone(),
+        };
         let status = alloc.status;
         let version = alloc.version;
         // It is ready for the first time: `ready_since` is still the time of its placement.
@@ -575,6 +585,7 @@ impl ApplyContext<'_> {
             spec.iter().for_each(|spec| self.record_volume_node(&alloc, spec));
         }
         spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
+        self.record_exits(&before, &alloc);
         self.state.put_alloc(alloc);
         self.emit_alloc(id, change, &message);
         self.update_batch_outcome(id);
@@ -674,17 +685,21 @@ impl ApplyContext<'_> {
         let texts = texts.chain(alloc.notes.iter().map(|note| note.text.bytes()));
         self.work.add(cost::ALLOCATION + texts.sum::<usize>() as u64);
         self.work.add_each(alloc.reserved_ports.len(), cost::LOOKUP);
-        let event = Event::AllocChanged {
-            alloc: id,
-            job: alloc.job.clone(),
-            index: alloc.index,
-            node: alloc.node.clone(),
-            change,
-            status: alloc.status,
-            health: alloc.health,
-            message: message.clone(),
-        };
+        let event = alloc_event(alloc, change, message.clone());
         self.emit(event);
+    }
+}
+
+pub(super) fn alloc_event(alloc: &Allocation, change: AllocChange, message: Reason) -> Event {
+    Event::AllocChanged {
+        alloc: alloc.id,
+        job: alloc.job.clone(),
+        index: alloc.index,
+        node: alloc.node.clone(),
+        change,
+        status: alloc.status,
+        health: alloc.health,
+        message,
     }
 }
 
@@ -692,8 +707,12 @@ fn truncate_task_state(task: &TaskState) -> TaskState {
     let outputs: usize = task.outputs.iter().map(|(name, value)| name.len() + value.len()).sum();
     let outputs =
         if outputs <= RUN_VALUES_BYTES_MAX { task.outputs.clone() } else { BTreeMap::new() };
+    let mut exits = task.exits.clone();
+    exits.iter_mut().for_each(|exits| exits.truncate());
     TaskState {
         outputs,
+        exits,
+        scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX),
         image: task.image.clone().map(|image| Box::new(image.bounded())),
         error: truncate(&task.error, MESSAGE_BYTES_MAX),
         output_tail: truncate_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX),

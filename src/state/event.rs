@@ -375,6 +375,8 @@ pub enum AllocChange {
     Moving,
     /// It will not be rescheduled.
     GaveUp,
+    /// One of its tasks has exited. Another event follows with the effect on the allocation.
+    Exited,
 }
 
 /// A change of a node.

@@ -15,6 +15,7 @@ use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::expose::route_count;
 use super::images::ImagePins;
+use super::incidents::FailureHistory;
 use super::ownership::SeparationExceptions;
 use super::projects::SpecOrigin;
 use super::{ApplyContext, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
@@ -72,6 +73,9 @@ pub struct Job {
     /// Its exceptions to the separation of projects, from before that applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exceptions: Option<Arc<SeparationExceptions>>,
+    /// The failures of its tasks; none before the first one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failures: Option<Arc<FailureHistory>>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -323,6 +327,7 @@ impl ApplyContext<'_> {
                 marathon,
             };
             let mut job = Job {
+                failures: None,
                 versions: vec![first],
                 stable: None,
                 deployments: Vec::new(),

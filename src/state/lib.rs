@@ -27,6 +27,7 @@ mod expose;
 mod fields;
 pub mod format;
 pub mod images;
+pub mod incidents;
 mod jobs;
 pub mod marathon;
 mod moves;

@@ -131,6 +131,11 @@ impl State {
         Ok(places.filter_map(|place| self.events.get(place)).cloned().collect())
     }
 
+    /// The time of the oldest event, if older ones have expired.
+    pub fn events_kept_since(&self) -> Option<crate::model::time::Timestamp> {
+        self.events.front().filter(|first| first.index > 1).map(|first| first.at)
+    }
+
     /// A job.
     pub fn job(&self, id: &JobId) -> Option<&Arc<Job>> {
         self.jobs.get(id)

@@ -50,6 +50,10 @@ pub struct AllocationRow {
     pub port_addresses: BTreeMap<String, String>,
     /// Total restarts of all its tasks.
     pub restarts: u32,
+    /// Restarts and reschedules of its replica in this version; absent if the same as `restarts`,
+    /// and once it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica_restarts: Option<u32>,
     /// When the last of its tasks started; absent until all have.
     pub started_at: Option<Time>,
     /// When it was placed.

@@ -18,7 +18,7 @@ pub struct EventRow {
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
     /// `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
-    /// `status`, `health`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
+    /// `status`, `health`, `exited`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
     /// `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,
     /// `deleted`. Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
     /// `refused`. Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`,
@@ -27,6 +27,12 @@ pub struct EventRow {
     /// added`. After a restored snapshot:
     /// `restored`. Cluster time: `set`.
     pub change: String,
+    /// What it concerns, for example `shop/web.0` or `node n1`.
+    #[serde(default)]
+    pub subject: String,
+    /// Whether something has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failure: bool,
     /// The project of a job, deployment, allocation or variable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
@@ -68,6 +74,24 @@ pub struct EventRow {
     pub reason_code: Option<String>,
 }
 
+impl EventRow {
+    /// The value of `subject`, which servers of older releases don't send.
+    pub fn describe_subject(&self) -> String {
+        let project = self.project.as_deref().unwrap_or("default");
+        let named = |name: &str| {
+            if project == "default" { name.to_owned() } else { format!("{project}/{name}") }
+        };
+        match (&self.job, self.replica, &self.path, &self.node) {
+            _ if self.kind == "project" => format!("project {project}"),
+            (Some(job), Some(index), ..) => format!("{}.{index}", named(job)),
+            (.., Some(name), _) => format!("{} {}", self.kind, named(name)),
+            (Some(job), ..) => named(job),
+            (.., Some(node)) => format!("node {node}"),
+            _ => "cluster".to_owned(),
+        }
+    }
+}
+
 /// A page of events, with `?follow=false`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventPage {
@@ -75,4 +99,10 @@ pub struct EventPage {
     pub items: Vec<EventRow>,
     /// The `?since=` of the next page.
     pub next_since: u64,
+    /// With `last`: the number of matching events before this page.
+    #[serde(default)]
+    pub earlier: u64,
+    /// The time of the oldest event that is kept; absent if none has expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_since: Option<Time>,
 }

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use super::allocation::AllocationRow;
 use super::deployment::DeploymentRow;
+use super::incident::IncidentRow;
 use super::run::{RunRow, ScheduleRow};
 use super::time::Time;
 
@@ -40,8 +41,17 @@ pub struct JobRow {
     pub failing: u32,
     /// 1 (lowest) to 100.
     pub priority: u8,
-    /// Why some replicas are not ready, in one line; empty if all are.
+    /// Why some replicas are not ready, or else `incident`, in one line; may be empty.
     pub message: String,
+    /// Restarts and reschedules after failures, since the job was created.
+    #[serde(default)]
+    pub restarts: u64,
+    /// Kills for memory since the job was created.
+    #[serde(default)]
+    pub oom_kills: u64,
+    /// The summary of its recent failures, until it has been quiet for a while.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<String>,
     /// When it was first submitted.
     pub created_at: Time,
     /// The last change by a user.
@@ -73,6 +83,12 @@ pub struct JobStatus {
     pub unplaced: Option<Unplaced>,
     /// The last failure of each failing replica; at most 50.
     pub failures: Vec<Failure>,
+    /// Its last incidents, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<IncidentRow>,
+    /// Whether an earlier version was healthy and runs something else.
+    #[serde(default)]
+    pub can_roll_back: bool,
     /// How its ports are reached through proxies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exposed: Vec<ExposedPort>,

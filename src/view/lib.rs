@@ -17,6 +17,7 @@ pub mod endpoint;
 pub mod event;
 pub mod files;
 pub mod graph;
+pub mod incident;
 pub mod job;
 pub mod live;
 pub mod manual;

@@ -12,6 +12,7 @@ use super::Resources;
 use super::allocation::AllocationRow;
 use super::deployment::DeploymentRow;
 use super::endpoint::Endpoint;
+use super::incident::IncidentRow;
 use super::job::{JobRow, JobStatus};
 use super::map::MapConnection;
 use super::next_step::NextStep;
@@ -116,6 +117,8 @@ pub struct Overview {
     pub led: bool,
     /// What needs attention, the most urgent first by key.
     pub attention: BTreeMap<String, Attention>,
+    /// The newest incidents of the last 24 hours, at most 50.
+    pub incidents: BTreeMap<String, IncidentRow>,
     /// Number of jobs in each state.
     pub jobs: BTreeMap<String, u32>,
     /// Number of nodes in each state. Empty without the permission read:node.
@@ -232,6 +235,8 @@ pub struct MapView {
     pub nodes: BTreeMap<String, MapHost>,
     /// The replicas, by `PROJECT/JOB` and allocation.
     pub jobs: BTreeMap<String, BTreeMap<String, MapDot>>,
+    /// The jobs with an ongoing incident, as `PROJECT/JOB`.
+    pub unstable: Vec<String>,
     /// Open connections between jobs.
     pub connections: Vec<MapConnection>,
 }

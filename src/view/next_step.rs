@@ -52,6 +52,11 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         let which = if replaced { failure.id.clone() } else { format!("{name}.{}", failure.index) };
         add(format!("orch logs {which}"), "show its output");
     }
+    if let Some(incident) =
+        status.incidents.first().filter(|one| one.ongoing && status.failures.is_empty())
+    {
+        add(incident.next_step.command.clone(), &incident.next_step.why);
+    }
     let failing = |copy: &&AllocationRow| copy.checks.iter().any(|check| !check.passing);
     if let (None, Some(copy)) = (crashed, status.allocations.iter().find(failing)) {
         add(format!("orch logs {name}.{}", copy.index), "show its output");

@@ -558,6 +558,20 @@ pub struct EventsQuery {
     pub project: Option<String>,
     /// Only this node.
     pub node: Option<String>,
+    /// Only events that contain all these words, in any case.
+    pub find: Option<String>,
+    /// Only failures.
+    pub failures: bool,
+    /// Only these kinds, with commas between them.
+    pub kind: Option<String>,
+    /// Only these changes, with commas between them.
+    pub change: Option<String>,
+    /// With `follow=false`: only events up to this time (RFC 3339).
+    pub until_time: Option<String>,
+    /// With `follow=false`: only events before this index.
+    pub before: Option<u64>,
+    /// With `follow=false`: the newest events instead of the oldest.
+    pub last: bool,
     /// Keep the stream open and send new events [default: true].
     pub follow: Option<bool>,
     /// Maximum number of rows, with `follow=false`.

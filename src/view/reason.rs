@@ -41,6 +41,10 @@ impl Render for Reason {
                 "ignored {name:?} in $ORCH_OUTPUT, which is not in outputs; write a value of \
                  several lines as NAME<<END, the lines, and END"
             ),
+            Self::TaskExited { task, how } | Self::TaskFailed { task, how } => of_task(task, how),
+            Self::ExitsOmitted { task, count } => {
+                of_task(task, &format!("{count} more since the last report, without details"))
+            }
             Self::RunTimedOut => "stopped by the timeout of the run".into(),
             Self::AfterRejection { cause } => format!("{}, after a rejection", cause.sentence()),
             Self::NameClaimed { name } => format!("{name} claimed"),
@@ -54,6 +58,10 @@ impl Render for Reason {
     fn reason_code(&self) -> Option<String> {
         self.code().map(str::to_owned)
     }
+}
+
+fn of_task(task: &str, text: &str) -> String {
+    if task.is_empty() { text.to_owned() } else { format!("{task}: {text}") }
 }
 
 impl Render for StopReason {

@@ -335,7 +335,12 @@ fn bounded(state: &TaskState) -> TaskState {
     let from = state.output_tail.len().saturating_sub(OUTPUT_TAIL_BYTES_MAX);
     let from = state.output_tail.ceil_char_boundary(from);
     let output_tail = state.output_tail[from..].to_owned();
-    TaskState { error: truncate(&state.error), output_tail, ..state.clone() }
+    TaskState {
+        error: truncate(&state.error),
+        scrape_error: truncate(&state.scrape_error),
+        output_tail,
+        ..state.clone()
+    }
 }
 
 fn truncate(text: &str) -> String {

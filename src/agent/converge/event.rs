@@ -51,6 +51,8 @@ pub(crate) enum Event {
     Stalled { key: TaskKey, silent: Millis },
     /// A task is being started with a flaw that users should know of.
     Warning { key: TaskKey, text: String },
+    /// A task's own metrics were read; `error` is empty if that worked.
+    Scraped { key: TaskKey, error: String },
     /// The agent stream was lost, after this time without a message. [`Event::Sync`] follows on
     /// reconnect.
     Disconnected { silent_for: Millis },

@@ -7,6 +7,7 @@ use super::task::{ObservedState, Op, Task};
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{RuntimeError, TaskCondition, TaskExit};
 use crate::model::allocation::{EXITED_WITH_0, Health, TaskPhase};
+use crate::model::incident::ExitRecord;
 use crate::model::job::RestartPolicy;
 use crate::model::resources::ByteSize;
 use crate::model::time::{Millis, Timestamp};
@@ -83,6 +84,9 @@ impl AllocReconciler {
             Event::Warning { key, text } => {
                 self.update_task(&key, |task, _| task.warning = text);
             }
+            Event::Scraped { key, error } => {
+                self.update_task(&key, |task, _| task.state.scrape_error = error);
+            }
             Event::Sync(_)
             | Event::Orders { .. }
             | Event::Listed { .. }
@@ -156,7 +160,7 @@ impl AllocReconciler {
                     task.state.container_id = None;
                     task.state.finished_at = Some(now);
                 });
-                self.on_failure(now, key, format!("could not be started: {error}"));
+                self.on_start_failure(now, key, &error);
             }
         }
     }
@@ -283,6 +287,15 @@ impl AllocReconciler {
             task.state.exit_code = Some(exit.code);
             task.state.oom_killed = exit.oom_killed;
             task.state.finished_at = Some(exit.finished_at.unwrap_or(now));
+            let (failed, how) = match (wanted && !asked, is_complete) {
+                (false, _) => (false, describe_stop(&exit, limit)),
+                (true, true) if exit.unkept.is_empty() => (false, "exit code 0".to_owned()),
+                (true, true) => (true, exit.unkept.clone()),
+                (true, false) => (true, reason),
+            };
+            let record =
+                ExitRecord { at: exit.finished_at.unwrap_or(now), failed, reason: how.clone() };
+            task.state.exits.get_or_insert_default().record(record, exit.oom_killed);
             if !wanted {
                 if keep_tail {
                     task.state.output_tail = exit.tail;
@@ -295,21 +308,27 @@ impl AllocReconciler {
                 task.next_start = Timestamp(0);
                 return None;
             }
-            if is_complete && exit.unkept.is_empty() {
+            if !failed {
                 task.done = true;
                 task.state.outputs = exit.outputs;
                 task.state.error.clear();
                 return None;
             }
             task.state.output_tail = exit.tail;
-            if is_complete {
-                return Some(exit.unkept);
-            }
-            Some(reason)
+            Some(how)
         });
         if let Some(reason) = verdict.flatten() {
             self.on_failure(now, key, reason);
         }
+    }
+
+    fn on_start_failure(&mut self, now: Timestamp, key: &TaskKey, error: &RuntimeError) {
+        let reason = format!("could not be started: {error}");
+        let record = ExitRecord { at: now, failed: true, reason: reason.clone() };
+        self.update_task(key, |task, _| {
+            task.state.exits.get_or_insert_default().record(record, false)
+        });
+        self.on_failure(now, key, reason);
     }
 
     /// Counts a failure: restarts the task, or fails its allocation.
@@ -358,7 +377,7 @@ impl AllocReconciler {
         });
         if is_first == Some(false) {
             // A repeated failure has to be reported, whatever delays the next attempt.
-            return self.on_failure(now, key, format!("could not be started: {error}"));
+            return self.on_start_failure(now, key, error);
         }
         let Some(alloc) = self.allocs.get_mut(&key.alloc) else { return };
         if alloc.should_run() {
@@ -411,6 +430,11 @@ fn describe(exit: &TaskExit, memory: Option<u64>) -> String {
         code => format!("exit code {code}"),
     };
     if exit.error.is_empty() { text } else { format!("{text}: {}", exit.error) }
+}
+
+fn describe_stop(exit: &TaskExit, memory: Option<u64>) -> String {
+    let how = if exit.code == 0 { "exit code 0".to_owned() } else { describe(exit, memory) };
+    format!("stopped as requested; {how}")
 }
 
 fn out_of_memory(exit: &TaskExit, limit: Option<u64>) -> String {

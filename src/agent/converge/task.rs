@@ -203,6 +203,11 @@ impl Task {
         self.state.restarts
     }
 
+    /// Exits with a kill for memory since it was placed.
+    pub(crate) fn oom_kills(&self) -> u32 {
+        self.state.exits.as_ref().map_or(0, |exits| exits.oom_kills)
+    }
+
     /// Whether it runs. While it is being inspected, its last known state counts.
     pub(super) fn is_up(&self) -> bool {
         self.seen == ObservedState::Running

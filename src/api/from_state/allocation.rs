@@ -219,6 +219,7 @@ impl<'s> RowBuilder<'s> {
             address: None,
             port_addresses: BTreeMap::new(),
             restarts: 0,
+            replica_restarts: None,
             started_at: None,
             created_at: None,
             reason_code: None,
@@ -271,6 +272,10 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         address: state.node(&alloc.node).map(|node| node.address.clone()),
         port_addresses: port_addresses(state, alloc),
         restarts: alloc.restarts(),
+        replica_restarts: state
+            .job(&alloc.job)
+            .map(|job| job.replica_restarts(alloc))
+            .filter(|total| *total > alloc.restarts() && !alloc.ended()),
         started_at: alloc.started_at().map(Into::into),
         created_at: Some(alloc.created_at.into()),
         message: message(alloc),

@@ -2,12 +2,15 @@
 
 use super::job::change_name;
 use crate::api::guard::ProjectScope;
+use crate::model::allocation::{AllocStatus, Health};
 use crate::model::name::{JobId, NodeName};
+use crate::model::node::NodeState;
+use crate::model::reason::Reason;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
 use crate::state::{
-    AllocChange, DeploymentChange, Event, EventRecord, NodeChange, PlanEvent, ProjectEvent,
-    RunEvent, row_event,
+    AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange, PlanEvent,
+    PolicyEvent, ProjectEvent, RunEvent, row_event,
 };
 use crate::view::event::EventRow;
 use crate::view::reason::Render;
@@ -20,10 +23,47 @@ pub(crate) struct EventFilter {
     pub(crate) projects: ProjectScope,
     /// Only events of this node.
     pub(crate) node: Option<NodeName>,
+    /// Only failures.
+    pub(crate) failures: bool,
+    /// Only events with all these words, in lower case.
+    pub(crate) words: Vec<String>,
+    /// Only these kinds; empty: all.
+    pub(crate) kinds: Vec<String>,
+    /// Only these changes; empty: all.
+    pub(crate) changes: Vec<String>,
 }
 
 impl EventFilter {
-    /// Whether an event passes the filter. `Restored` always does: the whole state was replaced.
+    /// The row of an event that passes the filter.
+    pub(crate) fn select(&self, record: &EventRecord) -> Option<EventRow> {
+        if !self.matches(&record.event) || self.failures && !is_failure(&record.event) {
+            return None;
+        }
+        let is_among = |list: &[String], value| list.is_empty() || list.contains(value);
+        let row = row(record);
+        let passes = is_among(&self.kinds, &row.kind)
+            && is_among(&self.changes, &row.change)
+            && self.has_words(&row);
+        passes.then_some(row)
+    }
+
+    fn has_words(&self, row: &EventRow) -> bool {
+        if self.words.is_empty() {
+            return true;
+        }
+        let EventRow { subject, kind, change, message, .. } = row;
+        let project = row.project.as_deref().unwrap_or_default();
+        let failed = if row.failure { "failed" } else { "" };
+        let mut text = format!("{project}/{subject} {kind} {change} {failed} {message}");
+        let health = row.health.clone().filter(|_| change == "health");
+        for more in [&row.node, &row.state, &health, &row.allocation, &row.deployment, &row.step] {
+            text.extend([" ", more.as_deref().unwrap_or_default()]);
+        }
+        let text = text.to_lowercase();
+        self.words.iter().all(|word| text.contains(word))
+    }
+
+    /// Whether an event concerns the job, projects and node. `Restored` concerns all.
     pub(crate) fn matches(&self, event: &Event) -> bool {
         let (job, project, node) = match event {
             Event::Restored => return true,
@@ -48,9 +88,36 @@ impl EventFilter {
     }
 }
 
+fn is_failure(event: &Event) -> bool {
+    match event {
+        Event::AllocChanged { change, status, health, message, .. } => match change {
+            AllocChange::Exited => !matches!(message, Reason::TaskExited { .. }),
+            AllocChange::Status => matches!(status, AllocStatus::Failed | AllocStatus::Lost),
+            AllocChange::Health => *health == Health::Unhealthy,
+            other => *other == AllocChange::GaveUp,
+        },
+        Event::RunChanged { change, message, .. } => {
+            *change == RunEvent::Refused || message.is_failure()
+        }
+        Event::JobChanged { change: JobChange::Failed | JobChange::Reverted, .. }
+        | Event::DeploymentChanged { change: DeploymentChange::Failed, .. }
+        | Event::PlanChanged { change: PlanEvent::Failed, .. }
+        | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
+        | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,
+        _ => false,
+    }
+}
+
 /// An event as a row.
 pub(crate) fn row(record: &EventRecord) -> EventRow {
+    let row = row_without_subject(record);
+    EventRow { subject: row.describe_subject(), ..row }
+}
+
+fn row_without_subject(record: &EventRecord) -> EventRow {
     let bare = EventRow {
+        subject: String::new(),
+        failure: is_failure(&record.event),
         index: record.index,
         at: record.at.into(),
         kind: String::new(),
@@ -79,6 +146,10 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             ..bare
         },
         Event::AllocChanged { alloc, job, index, node, change, status, health, message } => {
+            let (state, message) = match message {
+                Reason::Stopping { cause } => ("stopping", &**cause),
+                _ => (status.as_str(), message),
+            };
             EventRow {
                 kind: "allocation".to_owned(),
                 change: alloc_change_name(*change).to_owned(),
@@ -87,7 +158,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
                 allocation: Some(alloc.to_string()),
                 replica: Some(*index),
                 node: Some(node.to_string()),
-                state: Some(status.as_str().to_owned()),
+                state: Some(state.to_owned()),
                 health: Some(health.as_str().to_owned()),
                 message: message.sentence(),
                 reason_code: message.reason_code(),
@@ -230,6 +301,7 @@ fn alloc_change_name(change: AllocChange) -> &'static str {
         AllocChange::Removed => "removed",
         AllocChange::Moving => "moving",
         AllocChange::GaveUp => "gave up",
+        AllocChange::Exited => "exited",
     }
 }
 

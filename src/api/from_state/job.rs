@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::allocation::{self, AllocationEntry, RowBuilder};
 use super::deployment;
 use super::image;
+use super::incident;
 use super::run;
 use super::sentence::SummaryInput;
 use super::unplaced::port_owner;
@@ -191,20 +192,21 @@ fn state_name(job: &Job, counts: &ReplicaCounts) -> &'static str {
 }
 
 /// A job as a row.
-pub(crate) fn row(state: &State, id: &JobId, job: &Job) -> JobRow {
-    row_of(id, job, &count(state, id, job))
+pub(crate) fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
+    row_of(now, id, job, &count(state, id, job))
 }
 
-fn row_of(id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
+fn row_of(now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
     let batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow);
     let missing = counts.desired.saturating_sub(counts.live);
+    let incident = job.ongoing_incident(now).map(|one| incident::summary(job, one));
     let message = match &counts.trouble {
         Some(trouble) => trouble.clone(),
         None if missing > 0 && !batch => {
             let desired = counts.desired;
             format!("{missing} of {desired} replicas not placed; see: orch status {id}")
         }
-        None => String::new(),
+        None => incident.clone().unwrap_or_default(),
     };
     JobRow {
         project: id.project.to_string(),
@@ -219,6 +221,9 @@ fn row_of(id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
         failing: counts.failing,
         priority: job.spec().priority,
         message,
+        restarts: job.failures.as_ref().map_or(0, |history| history.restarts),
+        oom_kills: job.failures.as_ref().map_or(0, |history| history.oom_kills),
+        incident,
         created_at: job.created_at.into(),
         changed_at: job.changed_at.into(),
     }
@@ -241,7 +246,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
     let is_workflow = job.spec().kind == JobKind::Workflow;
     let runs = state.runs().of(id).rev().filter(|_| is_workflow).take(RUNS_SHOWN);
     JobStatus {
-        row: row_of(id, job, &counts),
+        row: row_of(now, id, job, &counts),
         sentence: subject.sentence(),
         deployments: deployment::latest(state, now, job),
         spec: writer::redacted(job.spec()),
@@ -260,12 +265,18 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
             .flat_map(|alloc| failures_of(state, alloc))
             .take(API_FAILURES_SHOWN_MAX)
             .collect(),
+        incidents: job.incidents().map(|one| incident::row(now, id, job, one)).collect(),
+        can_roll_back: job.rollback_target(None).is_some(),
         exposed: exposed(state, job),
         runs: runs.map(|one| run::row(state, now, one)).collect(),
         schedules: run::schedules(state, now, id, job),
         unmet: job.current().marathon.as_ref().map(|known| known.unmet.clone()).unwrap_or_default(),
         images: image::pinned(job, job.current().version),
-        warnings: image::warnings(state, job).into_iter().chain(standby(state, id, job)).collect(),
+        warnings: image::warnings(state, job)
+            .into_iter()
+            .chain(standby(state, id, job))
+            .chain(incident::scrape_warning(state, id))
+            .collect(),
         blocked_by: blocking_job(state, job),
         restarts_jobs: state
             .restarted_after(id)

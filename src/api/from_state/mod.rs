@@ -10,6 +10,7 @@ pub(crate) mod expose;
 pub(super) mod graph;
 pub(super) mod image;
 pub(super) mod job;
+pub(crate) mod incident;
 pub(super) mod node;
 pub(super) mod ownership;
 pub(super) mod project;

@@ -2,9 +2,10 @@
 
 use super::allocation::newest;
 use super::job::ReplicaCounts;
-use super::{run, unplaced};
+use super::{incident, run, unplaced};
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
+use crate::model::incident::Incident;
 use crate::model::job::{JobKind, Promotion, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::reason::legacy;
@@ -120,7 +121,25 @@ impl SummaryInput<'_> {
             (None, false, JobKind::Workflow) => self.of_runs(),
             (None, false, _) => self.of_deployment().unwrap_or_else(|| self.of_replicas()),
         };
-        format!("{id} {text}")
+        // A reverted deployment, or a replica that fails at the moment, is explained above.
+        let is_unexplained = |one: &&Incident| {
+            let latest = self.state.latest_deployment(job);
+            let is_reverted = latest.is_some_and(|latest| latest.reverts.is_some())
+                && !job.runs_current(one.last.version);
+            !is_reverted
+                && !matches!(
+                    self.worst_problem(),
+                    Some(
+                        ReplicaProblem::CannotStart(_)
+                            | ReplicaProblem::CrashLoop(_)
+                            | ReplicaProblem::GaveUp(_)
+                    )
+                )
+        };
+        match job.ongoing_incident(self.now).filter(is_unexplained) {
+            Some(one) => format!("{id} {text}; {}", incident::summary(job, one)),
+            None => format!("{id} {text}"),
+        }
     }
 
     fn ended(&self, outcome: JobOutcome) -> String {

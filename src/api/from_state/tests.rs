@@ -17,6 +17,8 @@ use crate::model::time::{Millis, Timestamp};
 use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::state::{Command, Stamp, State};
 
+mod incidents;
+
 struct Cluster {
     state: State,
     now: Timestamp,
@@ -82,7 +84,7 @@ impl Cluster {
     }
 
     fn word(&self, id: &JobId) -> String {
-        job::row(&self.state, id, self.state.job(id).expect("a job")).state
+        job::row(&self.state, self.now, id, self.state.job(id).expect("a job")).state
     }
 
     fn rows(&self, id: &JobId) -> Vec<crate::view::allocation::AllocationRow> {
@@ -112,7 +114,7 @@ fn a_service_goes_from_pending_to_running_to_stopped() {
     assert_eq!(cluster.word(&web), "starting");
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     assert_eq!(cluster.word(&web), "running");
-    let row = job::row(&cluster.state, &web, cluster.state.job(&web).unwrap());
+    let row = job::row(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
     assert_eq!((row.desired, row.running, row.healthy, row.up_to_date), (2, 2, 2, 2));
     cluster.apply(Command::StopJob { job: web.clone(), purge: false });
     assert_eq!(cluster.word(&web), "stopping");
@@ -236,7 +238,7 @@ fn a_system_job_wants_a_replica_on_every_fitting_node() {
     assert_eq!(missing[0].node.as_deref(), Some("n0"));
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
-    let row = job::row(&cluster.state, &logs, cluster.state.job(&logs).unwrap());
+    let row = job::row(&cluster.state, cluster.now, &logs, cluster.state.job(&logs).unwrap());
     assert_eq!((row.desired, row.healthy, row.state.as_str()), (2, 2, "running"));
 }
 

@@ -195,7 +195,7 @@ pub(super) fn contents(
             Some(view) => json(view),
             None => missing("node", name),
         },
-        ViewKind::Map => json(map(state, key, sources)),
+        ViewKind::Map => json(map(state, now, key, sources)),
         ViewKind::Projects => json(projects(state, key, sources)),
         ViewKind::Project(name) => match project::status(state, now, name) {
             Some(status) => {
@@ -235,7 +235,7 @@ fn jobs(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> J
     let lines = state.jobs().filter(|(id, _)| key.shows(id)).map(|(id, known)| {
         let newest = state.deployments_of(known).next_back();
         let line = JobLine {
-            row: job::row(state, id, known),
+            row: job::row(state, now, id, known),
             used: used.get(id).copied().unwrap_or_default(),
             deployment: newest.map(|newest| deployment::row(state, now, newest)),
         };
@@ -315,7 +315,7 @@ fn one_node(
     Some(NodeView { replicas: replicas.collect(), used: on_node.collect(), status })
 }
 
-fn map(state: &State, key: &ViewKey, sources: &ViewInputs) -> MapView {
+fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> MapView {
     let used = sources.used();
     let nodes = state.nodes().filter(|_| key.sees_nodes).map(|known| {
         let row = node::row(state, known);
@@ -348,5 +348,8 @@ fn map(state: &State, key: &ViewKey, sources: &ViewInputs) -> MapView {
         let job = format!("{}/{}", alloc.job.project, alloc.job.name);
         jobs.entry(job).or_default().insert(alloc.id.to_string(), dot);
     }
-    MapView { nodes: nodes.collect(), jobs, connections: sources.connections.clone() }
+    let unstable =
+        state.jobs().filter(|(id, job)| key.shows(id) && job.ongoing_incident(now).is_some());
+    let unstable = unstable.map(|(id, _)| format!("{}/{}", id.project, id.name)).collect();
+    MapView { nodes: nodes.collect(), jobs, unstable, connections: sources.connections.clone() }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::contents::{ViewInputs, ViewKey, rounded};
 use super::runs::gates;
 use crate::api::context::Context;
-use crate::api::from_state::{deployment, job, node};
+use crate::api::from_state::{deployment, incident, job, node};
 use crate::api::zk;
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::deployment::DeploymentStatus;
@@ -15,6 +15,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::state::State;
 use crate::time;
 use crate::view::Resources;
+use crate::view::incident::IncidentRow;
 use crate::view::job::JobStatus;
 use crate::view::live::{Attention, Capacity, Overview, Used};
 use crate::view::next_step::{NextStep, next_steps};
@@ -23,8 +24,8 @@ use crate::view::server::{ServerRow, TimeWarning};
 
 /// Maximum number of jobs whose state is explained: with more, the cause is elsewhere. Internal.
 const EXPLAINED_MAX: usize = 50;
-/// How long a reverted deployment is shown.
-const REVERT_NOTICE_PERIOD: Millis = Millis(24 * 3600 * 1000);
+/// How long a reverted deployment or an incident is shown.
+const NOTICE_PERIOD: Millis = Millis(24 * 3600 * 1000);
 
 /// What needs attention, by key: the list is in the order of the keys.
 type AttentionList = BTreeMap<String, Attention>;
@@ -70,6 +71,7 @@ pub(super) fn overview(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         led: context.consensus.is_leader_reachable(),
         attention,
+        incidents: incidents(state, now, key),
         jobs,
         nodes,
         capacity,
@@ -102,21 +104,30 @@ fn jobs(
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut explained = 0;
     for (id, known) in state.jobs().filter(|(id, _)| key.shows(id)) {
-        let row = job::row(state, id, known);
+        let row = job::row(state, now, id, known);
         *counts.entry(row.state.clone()).or_default() += 1;
         let newest = state.deployments_of(known).next_back();
         let is_recent = newest.is_some_and(|newest| {
             let has_failed = newest.status == DeploymentStatus::Failed || newest.reverts.is_some();
-            is_active(newest.status)
-                || has_failed && now.since(newest.changed_at) < REVERT_NOTICE_PERIOD
+            is_active(newest.status) || has_failed && now.since(newest.changed_at) < NOTICE_PERIOD
         });
-        let ails = row.failing > 0 || ["failed", "degraded", "pending"].contains(&&*row.state);
+        let ails = row.failing > 0
+            || row.incident.is_some()
+            || ["failed", "degraded", "pending"].contains(&&*row.state);
         if !(ails || is_recent) || explained == EXPLAINED_MAX {
             continue;
         }
         explained += 1;
         let status = job::status(state, now, id, known);
-        if let Some(urgency) = urgency(&status) {
+        // Failures of a version that was replaced since are only worth a notice.
+        let is_current =
+            known.ongoing_incident(now).map(|one| known.runs_current(one.last.version));
+        let urgency = match is_current {
+            Some(true) => Some("failing"),
+            Some(false) => urgency(&status).or(Some("notice")),
+            None => urgency(&status),
+        };
+        if let Some(urgency) = urgency {
             let name = id.to_string();
             let one = Attention {
                 kind: "job".to_owned(),
@@ -130,6 +141,20 @@ fn jobs(
         }
     }
     counts
+}
+
+/// The newest incidents of all jobs.
+fn incidents(state: &State, now: Timestamp, key: &ViewKey) -> BTreeMap<String, IncidentRow> {
+    let jobs = state.jobs().filter(|(id, _)| key.shows(id));
+    let all = jobs.flat_map(|(id, job)| job.incidents().map(move |one| (id, job, one)));
+    let mut recent: Vec<_> =
+        all.filter(|(.., one)| now.since(one.reported_at) < NOTICE_PERIOD).collect();
+    recent.sort_by_key(|(.., one)| std::cmp::Reverse(one.reported_at));
+    let rows = recent.into_iter().take(EXPLAINED_MAX).map(|(id, job, one)| {
+        let row = IncidentRow { output_tail: String::new(), ..incident::row(now, id, job, one) };
+        (format!("{id}.{}", one.first_at.0), row)
+    });
+    rows.collect()
 }
 
 /// Steps that wait for approval.

@@ -115,7 +115,7 @@ pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
         else {
             continue;
         };
-        if *alloc != id {
+        if *alloc != id || *change == AllocChange::Exited {
             continue;
         }
         if *change == AllocChange::Removed {

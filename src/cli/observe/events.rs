@@ -10,12 +10,13 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::name::NodeName;
-use crate::output::format::{job_name, printable, replica_name};
+use crate::output::format::printable;
 use crate::output::note;
 use crate::since::Since;
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::event::{EventPage, EventRow};
 use crate::view::query::EventsQuery;
+use crate::view::time::Time;
 
 /// Flags of `orch events`.
 #[derive(Debug, Args)]
@@ -23,6 +24,7 @@ use crate::view::query::EventsQuery;
   orch events                        stored events, oldest first
   orch events -f                     new events, until Ctrl-C
   orch events --since 10m            those of the last 10 minutes
+  orch events --failures --since 02:30 --until 02:50
   orch events -f --since 1200        events after number 1200, then new ones
   orch events -f --job web -o json   events of one job, as one line of JSON each")]
 pub(crate) struct EventsArgs {
@@ -32,6 +34,15 @@ pub(crate) struct EventsArgs {
     /// Only events since this time: 10m (ago), 14:20, or a date with a time; or after this number
     #[arg(long, value_name = "TIME|INDEX")]
     since: Option<EventsStart>,
+    /// Only events up to this time
+    #[arg(long, value_name = "TIME", conflicts_with = "follow")]
+    until: Option<Since>,
+    /// Only failures: of tasks, checks, deployments, runs and nodes
+    #[arg(long)]
+    failures: bool,
+    /// Only events that contain all these words, in any case
+    #[arg(long, value_name = "WORDS")]
+    find: Option<String>,
     /// Only events of this job
     #[arg(long, value_name = "JOB")]
     job: Option<JobRef>,
@@ -71,7 +82,12 @@ pub(crate) async fn run(args: EventsArgs, context: &Context) -> Outcome {
         }
     };
     let job = args.job.as_ref().map(|job| job.id(&args.project)).transpose()?;
+    let until = args.until.map(|until| until.at(context.output.now)).transpose();
+    let until = until.map_err(|error| Failure::usage(format!("--until: {error}")))?;
     let query = EventsQuery {
+        until_time: until.map(|at| at.to_string()),
+        failures: args.failures,
+        find: args.find.clone(),
         since,
         since_time,
         // The job's name includes its project; nodes have none, so ORCH_PROJECT is ignored.
@@ -103,6 +119,12 @@ async fn print_stored(query: EventsQuery, context: &Context) -> Outcome {
         // The default of this parameter is `true`, and `query` leaves out `false`.
         let call = ApiCall::get(["events"]).query(&query).parameter("follow", "false");
         let page: EventPage = context.client.json(call).await?;
+        let asked = query.since_time.as_deref().and_then(|text| text.parse::<Time>().ok());
+        if let Some(kept) =
+            page.kept_since.filter(|kept| asked.is_some_and(|asked| asked.0 < kept.0))
+        {
+            note(&format!("events before {kept} have expired"));
+        }
         for event in &page.items {
             print(event, context)?;
         }
@@ -144,18 +166,7 @@ fn print(event: &EventRow, context: &Context) -> Result<(), Failure> {
 
 /// An event as text: number, time, object, change and message.
 fn line(event: &EventRow) -> String {
-    let project = event.project.as_deref().unwrap_or("default");
-    let object = match (&event.job, event.replica, &event.path, &event.node) {
-        _ if event.kind == "project" => format!("project {project}"),
-        (.., Some(name), _) if ["policy", "secret"].contains(&event.kind.as_str()) => {
-            format!("{} {}", event.kind, job_name(project, name))
-        }
-        (Some(job), Some(index), ..) => replica_name(project, job, index),
-        (.., Some(path), _) => format!("variable {}", job_name(project, path)),
-        (Some(job), ..) => job_name(project, job),
-        (.., Some(node)) => format!("node {node}"),
-        _ => "cluster".to_owned(),
-    };
+    let object = event.describe_subject();
     let mut text =
         format!("{:>6}  {}  {object:<16}  {}", event.index, event.at, describe_change(event));
     if !event.message.is_empty() {
@@ -189,6 +200,8 @@ fn describe_change(event: &EventRow) -> String {
                 "placed" => format!("placed on {node}"),
                 "stopping" => format!("stop requested on {node}"),
                 "status" => format!("{state} on {node}"),
+                "health" if state == "stopping" => format!("stopping on {node}"),
+                "exited" => format!("exited on {node}"),
                 "health" => event.health.clone().unwrap_or_default(),
                 "restarted" => format!("restarted on {node}"),
                 "moving" => format!("moving away from {node}"),

@@ -86,7 +86,7 @@ pub(crate) fn cells(row: &AllocationRow, output: &Output) -> Vec<Cell> {
         Cell::state(&row.state),
         Cell::state(&row.health),
         Cell::state(if row.ready { "yes" } else { "no" }),
-        Cell::number(row.restarts),
+        Cell::number(row.replica_restarts.unwrap_or(row.restarts)),
         ports(&row.ports, |name| row.port_addresses.get(name).or(row.address.as_ref())).into(),
         up.into(),
         or_dash(message(row)).into(),

@@ -13,6 +13,7 @@ use crate::jobs::runs;
 use crate::model::image::short;
 use crate::model::name::JobId;
 use crate::model::reason::legacy;
+use crate::model::time::Millis;
 use crate::output::escapes::plain;
 use crate::output::format::{
     age, count, first_line, job_name, or_dash, printable, replica_name, until,
@@ -246,6 +247,7 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         text.push('\n');
         text.push_str(&why_failed(&row.project, &row.job, failure, output));
     }
+    text.push_str(&incidents(status, output));
     if !status.allocations.is_empty() {
         text.push('\n');
         let rows = status.allocations.iter().map(|row| ps::cells(row, output));
@@ -278,6 +280,37 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         let width = steps.iter().map(|step| step.command.len()).max().unwrap_or(0);
         for NextStep { command, why } in steps {
             text.push_str(&format!("  {command:<width$}  {why}\n"));
+        }
+    }
+    text
+}
+
+/// Incidents that are older are only in the JSON.
+const INCIDENTS_SHOWN_FOR: Millis = Millis::from_secs(24 * 3600);
+
+/// The recent incidents, with the output that the current failures don't show.
+fn incidents(status: &JobStatus, output: &Output) -> String {
+    let mut text = String::new();
+    let failures = status.deployments.iter().flat_map(|one| &one.failures);
+    let reverted = failures.filter(|_| !relevant_deployments(&status.deployments).is_empty());
+    let shown: Vec<_> = status.failures.iter().chain(reverted).map(|one| &one.id).collect();
+    for one in &status.incidents {
+        let is_shown = shown.contains(&&one.allocation);
+        let is_old = !one.ongoing && output.now.since(one.last_at.0) > INCIDENTS_SHOWN_FOR;
+        if is_old || is_shown && one.failures == 1 {
+            continue;
+        }
+        text.push_str(&format!(
+            "\n{}{}\n  {} ({}) on {}, {} ago\n",
+            if one.ongoing { "" } else { "earlier: " },
+            printable(&one.summary),
+            replica_name(&one.project, &one.job, one.index),
+            one.allocation,
+            one.node,
+            age(output.now, one.last_at)
+        ));
+        if one.ongoing && !is_shown {
+            text.push_str(&output_of(one.output_tail.lines()));
         }
     }
     text

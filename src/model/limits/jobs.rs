@@ -200,6 +200,14 @@ pub const CONFIG_FILE_BYTES_MAX: usize = 256 << 10;
 pub const JOB_VERSIONS_KEPT: usize = 20;
 /// Deployments kept of each job.
 pub const DEPLOYMENTS_KEPT_PER_JOB: usize = 10;
+/// Incidents kept of each job.
+pub const INCIDENTS_KEPT_PER_JOB: usize = 5;
+/// Milliseconds without a failure after which a job's incident is over.
+pub const INCIDENT_QUIET_MS: u64 = 15 * 60 * 1000;
+/// Exits of a task between two reports of its agent that each get an event; more are only counted.
+pub const EXITS_REPORTED_MAX: usize = 4;
+/// Bytes of the reason for an exit or a failed scrape.
+pub const EXIT_REASON_BYTES_MAX: usize = 320;
 /// Events kept, from which a stream can resume.
 pub const EVENTS_KEPT: usize = 20_000;
 /// Notes kept with each allocation.

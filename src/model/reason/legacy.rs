@@ -221,6 +221,9 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         | Reason::CleanupTimedOut { .. }
         | Reason::OutputIgnored { .. }
         | Reason::RunTimedOut
+        | Reason::TaskExited { .. }
+        | Reason::TaskFailed { .. }
+        | Reason::ExitsOmitted { .. }
         | Reason::AfterRejection { .. }
         | Reason::NameClaimed { .. }
         | Reason::NameReleased { .. }

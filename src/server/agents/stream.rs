@@ -271,8 +271,11 @@ impl AgentReader {
         }
     }
 
-    fn propose(&self, proposal: ReportBatch) -> InFlight {
+    fn propose(&self, mut proposal: ReportBatch) -> InFlight {
         let (consensus, term) = (self.inner.consensus.clone(), self.term);
+        if consensus.views().borrow().state.format() < crate::state::format::THIRD {
+            proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_2);
+        }
         let command = Command::ReportAllocs {
             node: self.node.clone(),
             agent_id: self.agent_id,

@@ -86,7 +86,11 @@ impl DirtySet {
     fn mark_dependents(&mut self, state: &State, event: &Event) {
         let job = match event {
             Event::JobChanged { job, .. } => job,
-            Event::AllocChanged { job, change, .. } if *change != AllocChange::Message => job,
+            Event::AllocChanged { job, change, .. }
+                if !matches!(change, AllocChange::Message | AllocChange::Exited) =>
+            {
+                job
+            }
             _ => return,
         };
         self.mark_dirty(state.needed_by(job).cloned());

@@ -1,6 +1,7 @@
 //! What was measured and printed, and can be seen later.
 
 mod bounds;
+mod incidents;
 mod measured;
 mod output;
 mod prometheus;

@@ -1,0 +1,105 @@
+//! Exits of tasks, and what a job remembers of its failures.
+//!
+//! Reports can be merged or repeated, so an agent reports running totals and its last exits. The
+//! state takes the difference to the previous report.
+
+use serde::{Deserialize, Serialize};
+
+use super::name::{AllocId, NodeName, TaskName};
+use super::time::{Millis, Timestamp};
+use crate::limits::{EXIT_REASON_BYTES_MAX, EXITS_REPORTED_MAX, INCIDENT_QUIET_MS};
+
+/// The exits of a task since it was placed. A start that fails counts as one.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExitLog {
+    /// All exits.
+    pub count: u32,
+    /// Those that were failures.
+    pub failures: u32,
+    /// Those with a kill for memory.
+    pub oom_kills: u32,
+    /// The last ones, oldest first.
+    pub last: Vec<ExitRecord>,
+}
+
+/// One exit of a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExitRecord {
+    /// By the node's clock, like the task's output.
+    pub at: Timestamp,
+    /// It was neither complete nor asked to stop.
+    pub failed: bool,
+    pub reason: String,
+}
+
+impl ExitLog {
+    /// Adds an exit.
+    pub fn record(&mut self, exit: ExitRecord, oom_killed: bool) {
+        self.count = self.count.saturating_add(1);
+        self.failures = self.failures.saturating_add(exit.failed.into());
+        self.oom_kills = self.oom_kills.saturating_add(oom_killed.into());
+        self.last.push(exit);
+        self.truncate();
+    }
+
+    /// Cuts it to the limits of a report.
+    pub fn truncate(&mut self) {
+        self.last.drain(..self.last.len().saturating_sub(EXITS_REPORTED_MAX));
+        for ExitRecord { reason, .. } in &mut self.last {
+            reason.truncate(reason.floor_char_boundary(EXIT_REASON_BYTES_MAX));
+        }
+    }
+
+    /// What was added since an earlier report. All of it, if the agent has lost its count.
+    #[must_use]
+    pub fn since(&self, before: Option<&Self>) -> Self {
+        let Some(before) = before.filter(|before| before.count <= self.count) else {
+            return self.clone();
+        };
+        let count = self.count - before.count;
+        Self {
+            count,
+            failures: self.failures.saturating_sub(before.failures),
+            oom_kills: self.oom_kills.saturating_sub(before.oom_kills),
+            last: self.last[self.last.len().saturating_sub(count as usize)..].to_vec(),
+        }
+    }
+}
+
+/// Failures of a job's tasks without a quiet time between them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Incident {
+    /// The first failure, by its node's clock.
+    pub first_at: Timestamp,
+    /// The cluster time at which the last failure was reported.
+    pub reported_at: Timestamp,
+    pub failures: u32,
+    /// Restarts and reschedules that followed them.
+    pub restarts: u32,
+    pub oom_kills: u32,
+    pub last: TaskFailure,
+}
+
+/// A failure of a task, which outlives its allocation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskFailure {
+    /// By the node's clock.
+    pub at: Timestamp,
+    pub alloc: AllocId,
+    /// The replica number.
+    pub index: u32,
+    pub version: u64,
+    pub node: NodeName,
+    pub task: TaskName,
+    pub reason: String,
+    /// The last lines of output; only kept for a job's newest incident.
+    pub output_tail: String,
+}
+
+impl Incident {
+    /// Whether the job has not been quiet for long enough.
+    pub fn is_ongoing(&self, now: Timestamp) -> bool {
+        now.since(self.reported_at) < Millis(INCIDENT_QUIET_MS)
+    }
+}
