@@ -50,6 +50,7 @@ pub mod secret;
 pub mod server;
 pub mod time;
 pub mod validate;
+pub mod url;
 pub mod variable;
 pub mod work;
 pub mod workflow;

@@ -93,9 +93,7 @@ impl RouteRules {
     /// Whether proxies call their own loopback address for it. Other spellings of such an address are
     /// refused when it is called.
     pub fn calls_loopback(&self) -> bool {
-        let Some(RouteAuth::Forward { url, .. }) = &self.auth else { return false };
-        let rest = url.split_once("://").map_or("", |(_, rest)| rest);
-        ["127.", "localhost", "[::1]"].iter().any(|host| rest.starts_with(host))
+        matches!(&self.auth, Some(RouteAuth::Forward { url, .. }) if super::url::names_loopback(url))
     }
 
     /// The keys of the job file that are in use.

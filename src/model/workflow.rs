@@ -7,7 +7,6 @@ mod trigger;
 mod warnings;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -169,17 +168,7 @@ impl WebhookTarget {
     /// Whether it targets a server's loopback interface, by `local` or by its address. Other
     /// spellings of such an address are refused when it is called.
     pub fn is_local(&self) -> bool {
-        let authority = self.webhook.split(['/', '?', '#']).nth(2).unwrap_or_default();
-        let host = authority.rsplit('@').next().unwrap_or_default();
-        let host = match host.strip_prefix('[') {
-            Some(address) => address.split(']').next(),
-            None => host.split(':').next(),
-        };
-        let is_loopback = |host: &str| {
-            host.eq_ignore_ascii_case("localhost")
-                || host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
-        };
-        self.local || host.is_some_and(is_loopback)
+        self.local || super::url::names_loopback(&self.webhook)
     }
 }
 

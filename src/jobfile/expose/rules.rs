@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use super::{read_enum, texts};
 use crate::keys::expose as keys;
 use crate::limits::{EXPOSED_HEADER_BYTES_MAX, EXPOSED_NAMES_MAX, EXPOSED_RANGES_MAX};
@@ -100,14 +102,9 @@ fn check_combinations(
         refuse(key, rules.upstream != Upstream::Https, "applies to TLS only; set upstream: https");
     }
     refuse("ca", rules.insecure, "is not used with insecure: true; remove one of them");
-    let is_pem = |text: &String| {
-        text.contains("-----BEGIN CERTIFICATE-----")
-            && text.contains("\n-----END CERTIFICATE-----")
-            && !text.contains("PRIVATE KEY")
-    };
     refuse(
         "ca",
-        !rules.ca.iter().all(is_pem),
+        !rules.ca.iter().all(|text| is_pem(text)),
         "is not a PEM certificate; paste its lines below `ca: |`, without a key",
     );
     refuse("server_name", rules.server_name.iter().any(is_wildcard), "is a wildcard; use one name");
@@ -121,6 +118,25 @@ fn check_combinations(
         exposed.hosts.first().is_none_or(is_wildcard),
         "redirects to the first host; set one without a wildcard",
     );
+}
+
+/// Whether it has only certificates, each as long as its header says: a line lost in pasting shows.
+fn is_pem(text: &str) -> bool {
+    let is_whole = |block: &str| {
+        let body: String =
+            block.split_once("\n-----END CERTIFICATE-----")?.0.split_whitespace().collect();
+        Some(match BASE64_STANDARD.decode(body).ok()?.as_slice() {
+            [0x30, 0x81, length, rest @ ..] => rest.len() == usize::from(*length),
+            [0x30, 0x82, high, low, rest @ ..] => {
+                rest.len() == usize::from(u16::from_be_bytes([*high, *low]))
+            }
+            _ => false,
+        })
+    };
+    let mut blocks = text.split("-----BEGIN CERTIFICATE-----").skip(1).peekable();
+    blocks.peek().is_some()
+        && blocks.all(|block| is_whole(block) == Some(true))
+        && !text.contains("PRIVATE KEY")
 }
 
 fn check_header_name(name: &str, item: &Item<'_>, report: &mut Diagnostics) {
@@ -169,8 +185,11 @@ fn auth(item: &Item<'_>, report: &mut Diagnostics) -> Option<RouteAuth> {
         (Some(item), None, None) => basic(&item, report),
         (None, Some(forward), list) => {
             let url = forward.text(report, "a URL")?;
-            if !WebhookTarget::is_address(&url) {
-                forward.invalid(report, "is not a valid URL; begin it with https:// or http://");
+            if !WebhookTarget::is_address(&url) || !crate::model::url::is_http(&url) {
+                forward.invalid(
+                    report,
+                    "is not a valid URL; write for example http://auth:9091/check",
+                );
             }
             let headers: Vec<String> = texts(&fields, "headers", "the name of a header", report);
             for name in &headers {

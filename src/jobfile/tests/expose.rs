@@ -76,6 +76,11 @@ fn a_rule_without_its_effect_is_refused() {
         ("auth: {}", "auth: needs one method"),
         ("auth: { basic: { secret: a }, forward: 'http://a' }", "needs one method"),
         ("auth: { basic: { users: ['ann:plain'] } }", "users: line 1 has no hash"),
+        (
+            "upstream: https, ca: \"-----BEGIN CERTIFICATE-----\\nMIIB\\n-----END CERTIFICATE-----\"",
+            "ca: is not a PEM certificate",
+        ),
+        ("auth: { forward: 'http://a:b:c' }", "forward: is not a valid URL"),
         ("auth: { forward: auth }", "forward: is not a valid URL"),
         ("rate_limit: 0/s", "is not a valid rate"),
         ("headers: { request: { Content-Length: '1' } }", "is set by the proxy itself"),
@@ -93,7 +98,7 @@ fn rules_need_format_3_and_are_written_as_they_were_read() {
     for rules in [
         "strip_prefix: true, compress: true, access_log: true, acme: false, redirect_from: b",
         "upstream: https, insecure: true, server_name: b, proxy_protocol: v2",
-        "upstream: https, ca: \"-----BEGIN CERTIFICATE-----\\nAA==\\n-----END CERTIFICATE-----\"",
+        "upstream: https, ca: \"-----BEGIN CERTIFICATE-----\\nMIEA\\n-----END CERTIFICATE-----\"",
         "headers: { request: { X-Env: prod, X-Number: 1 }, response: { Server: '' } }",
         "allow: [10.0.0.0/8, '::1'], rate_limit: 5/m, max_body: 10Mi",
         "auth: { basic: { secret: admins, realm: Shop } }",
