@@ -261,6 +261,7 @@ async fn run_agent(
         sampling: false,
         listing: BTreeMap::new(),
         measuring: BTreeSet::new(),
+        disk_usage: BTreeMap::new(),
         unsaved: BTreeSet::new(),
         saving: false,
         unwritable: false,
@@ -326,6 +327,8 @@ struct EventLoop {
     sampling: bool,
     /// Runtimes that are being listed, and whether to list them again afterwards.
     listing: BTreeMap<&'static str, bool>,
+    /// The last measurement of each runtime.
+    disk_usage: BTreeMap<&'static str, poll::DiskUsage>,
     /// Runtimes whose disk usage is being measured.
     measuring: BTreeSet<&'static str>,
     unsaved: BTreeSet<AllocId>,
@@ -377,7 +380,7 @@ impl EventLoop {
                                 self.recount_gpus();
                                 self.remove_sandboxes();
                             }
-                            _ = disk.tick() => self.measure_disk(),
+                            _ = disk.tick() => self.measure_limited_disks(),
                             _ = usage.tick(), if !self.sampling => self.sample(),
                             _ = hooks.tick() => {
             self.reconcile_hooks();
@@ -498,6 +501,8 @@ impl EventLoop {
             Event::DiskUsed { runtime, began, used } => {
                 self.measuring.remove(runtime);
                 self.enforce_disk_limits(began, &used).await;
+                let took = self.time.now().since(began);
+                self.disk_usage.insert(runtime, poll::DiskUsage::new(used, took.0));
             }
             Event::Lookup { alloc, task, reply } => {
                 let _ = reply.send(self.views(alloc, task.as_ref()));
@@ -510,7 +515,10 @@ impl EventLoop {
                 let all = self.converge.allocs().keys().flat_map(|alloc| self.views(*alloc, None));
                 let _ = reply.send(all.collect());
             }
-            Event::Targets { reply } => drop(reply.send(self.targets())),
+            Event::Targets { reply } => {
+                self.refresh_disk_usage();
+                let _ = reply.send(self.targets());
+            }
             Event::Engine { reply } => drop(reply.send(self.engine_access())),
             Event::Containers { reply } => {
                 let _ = reply.send(self.runtimes.get("docker").cloned());

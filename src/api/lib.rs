@@ -96,6 +96,7 @@ pub use self::openapi::openapi;
 pub use self::program::Upgrades;
 pub use self::router::router;
 pub use self::serve::serve;
+pub use self::system::with_current_gauges;
 pub use self::zk::zk_settings;
 
 /// The routes of all files of handlers. A folder lists those of its own files.

@@ -49,27 +49,26 @@ pub(super) async fn read_metrics(
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Response, Problem> {
     let shared = context.clone();
-    let text = blocking(&shared, move || {
-        let state = context.consensus.views().borrow().state.clone();
-        let now = context.consensus.state_time();
-        context.gauges.refresh_and_read(&context.metrics, (&state, now), || {
-            refresh(&context, &state);
-            if let Some(acme) = &context.acme {
-                let now = context.clock.now();
-                crate::proxies::certificate_rows::export_gauges(
-                    &context.metrics,
-                    &state,
-                    acme,
-                    now,
-                );
-            }
-            context.metrics.render()
-        })
-    })
-    .await?
-    .map_err(|error| Problem::internal(format!("can't render the metrics: {error}")))?;
+    let text =
+        blocking(&shared, move || with_current_gauges(&context, || context.metrics.render()))
+            .await?
+            .map_err(|error| Problem::internal(format!("can't render the metrics: {error}")))?;
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
+}
+
+/// Updates all gauges, and calls `read`. Blocks: it reads files and the whole state.
+pub fn with_current_gauges<T>(context: &Context, read: impl FnOnce() -> T) -> T {
+    let state = context.consensus.views().borrow().state.clone();
+    let now = context.consensus.state_time();
+    context.gauges.refresh_and_read(&context.metrics, (&state, now), || {
+        refresh(context, &state);
+        if let Some(acme) = &context.acme {
+            let now = context.clock.now();
+            crate::proxies::certificate_rows::export_gauges(&context.metrics, &state, acme, now);
+        }
+        read()
+    })
 }
 
 /// Updates the gauges that are computed from the state.

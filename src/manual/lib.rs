@@ -55,6 +55,7 @@ pub const PAGES: &[Page] = pages![
     "commands"
     "settings"
     "metrics"
+    "series"
     "api"
     "marathon"
     "marathon-api"

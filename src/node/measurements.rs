@@ -1,12 +1,17 @@
-//! Opens a server's store of measurements.
+//! Opens a server's store of measurements, and records the server's own metrics in it.
 
 use std::path::Path;
 
+use crate::agent::measurements::next_point;
+use crate::api;
 use crate::clock::SharedClock;
-use crate::series::SeriesStore;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::series::{SampleBatch, SampleGroup, SeriesStore, job_label};
 
 /// Measurements may take this part of their file system.
 const SHARE: u64 = 10;
+/// Keeps a batch far below its size limit.
+const SAMPLES_PER_BATCH: usize = 5000;
 
 /// None if this server is configured to store no measurements, or can't.
 pub(super) async fn open(data_dir: &Path, size: u64, clock: &SharedClock) -> Option<SeriesStore> {
@@ -27,5 +32,49 @@ pub(super) async fn open(data_dir: &Path, size: u64, clock: &SharedClock) -> Opt
             None
         }
         Err(_) => None,
+    }
+}
+
+/// Records what `/metrics` shows at each point of the grid. These series belong to no project, so
+/// only callers who may read `/metrics` find them.
+#[derive(Clone)]
+pub(super) struct ServerSampler {
+    pub(super) api: api::Context,
+    pub(super) store: SeriesStore,
+}
+
+impl ServerSampler {
+    fn record(&self, at: i64) -> Result<(), String> {
+        let mut all = SampleGroup::new([(job_label::LABEL, job_label::SERVER.to_owned())]);
+        api::with_current_gauges(&self.api, || {
+            self.api.metrics.each_sample(|name, labels, value| {
+                all.add_with(name, labels.iter().copied(), value);
+            });
+        });
+        for samples in all.samples.chunks(SAMPLES_PER_BATCH) {
+            let group = SampleGroup { labels: all.labels.clone(), samples: samples.to_vec() };
+            let instance = self.api.consensus.me().name.to_string();
+            let batch = SampleBatch { at, instance, groups: vec![group] };
+            let packed = batch.pack().map_err(|error| error.to_string())?;
+            self.store.append(&batch, &packed, at).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+}
+
+impl Controller for ServerSampler {
+    const NAME: &'static str = "server-metrics";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        loop {
+            let at = next_point(&self.api.clock).await;
+            let sampler = self.clone();
+            match tokio::task::spawn_blocking(move || sampler.record(at)).await {
+                Ok(Ok(())) => context.recovered(),
+                Ok(Err(error)) => context.failed(error),
+                Err(error) => context.failed(error),
+            }
+        }
     }
 }

@@ -162,8 +162,12 @@ impl Server {
             .map_err(NodeError::Audit)?;
         let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
         let store = measurements::open(&data_dir, part.history_size, &clock).await;
-        let (history, measurements) =
-            server::MetricsStore::start(consensus.clone(), store, metrics.clone(), &supervisor);
+        let (history, measurements) = server::MetricsStore::start(
+            consensus.clone(),
+            store.clone(),
+            metrics.clone(),
+            &supervisor,
+        );
         let (fatal, trust_ended) = watch::channel(None);
         if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
             supervisor.spawn(TrustController { manager, vault: vault.clone(), fatal });
@@ -222,6 +226,9 @@ impl Server {
         context.audit = audit.clone();
         context.security = security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new);
         let context = api::Context::from(context);
+        if let Some(store) = store {
+            supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
+        }
         let mut tasks = vec![grpc, tokio::spawn(api::serve(api, context.clone()))];
         if let Some((listener, config)) = marathon.zip(part.marathon) {
             tasks.push(tokio::spawn(api::serve_marathon(listener, context, config)));

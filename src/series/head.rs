@@ -14,10 +14,10 @@ use super::batch::{SampleBatch, SampleGroup};
 use super::block::{Block, BlockSpan, BlockWriter};
 use super::column::Column;
 use super::labels::{self, Labels};
-use super::names::INSTANCE;
+use super::names::{INSTANCE, is_detail};
 use super::points::Points;
 use super::select::SeriesSelection;
-use crate::limits::{SERIES_BATCH_BYTES_MAX, SERIES_OPEN_MAX};
+use crate::limits::{SERIES_BATCH_BYTES_MAX, SERIES_DETAILS_MAX, SERIES_OPEN_MAX};
 
 /// Length and checksum before each batch.
 const RECORD_HEADER_BYTES: usize = 8;
@@ -35,7 +35,39 @@ pub(crate) struct HeadBlock {
     /// A buffer for the labels to look up.
     text: String,
     pub(crate) sample_count: u64,
-    warned_full: bool,
+    pub(crate) limits: SeriesLimits,
+}
+
+/// Counts the series of an hour. Details have a limit of their own, so that hosts with many CPUs
+/// can't displace the series that `orch top`, the map and tasks' own metrics need.
+#[derive(Debug, Default)]
+pub(crate) struct SeriesLimits {
+    /// In the order of [`Self::KINDS`]; above the limit once a series was refused.
+    counts: [usize; 2],
+}
+
+impl SeriesLimits {
+    const KINDS: [(usize, &'static str); 2] =
+        [(SERIES_OPEN_MAX, "series"), (SERIES_DETAILS_MAX, "detailed series of hosts and tasks")];
+
+    /// Whether a new series is kept.
+    fn admit(&mut self, name: &str) -> bool {
+        let kind = usize::from(is_detail(name));
+        self.counts[kind] = self.counts[kind].saturating_add(1);
+        self.counts[kind] <= Self::KINDS[kind].0
+    }
+
+    /// Why series of this name, or of any, may be missing.
+    pub(crate) fn exceeded(&self, name: Option<&str>) -> Option<String> {
+        let kind = (0..Self::KINDS.len()).find(|&kind| {
+            self.counts[kind] > Self::KINDS[kind].0
+                && name.is_none_or(|name| usize::from(is_detail(name)) == kind)
+        })?;
+        let (max, what) = Self::KINDS[kind];
+        Some(format!(
+            "a server got more than {max} {what} in an hour, and drops new ones; add servers"
+        ))
+    }
 }
 
 impl HeadBlock {
@@ -49,7 +81,7 @@ impl HeadBlock {
             series: BTreeMap::new(),
             text: String::new(),
             sample_count: 0,
-            warned_full: false,
+            limits: SeriesLimits::default(),
         };
         let opened = File::options().create(true).append(true).read(true).open(path);
         match opened.and_then(|log| head.replay(log)) {
@@ -117,15 +149,9 @@ impl HeadBlock {
             labels.extend(all.map(|(name, value)| (name.as_str(), value.as_str())));
             self.text.clear();
             labels::write(&mut self.text, &sample.name, &mut labels);
-            let is_full = self.series.len() >= SERIES_OPEN_MAX;
             let column = match self.series.get_mut(self.text.as_str()) {
                 Some(column) => column,
-                None if is_full => {
-                    if !std::mem::replace(&mut self.warned_full, true) {
-                        tracing::warn!("more than {SERIES_OPEN_MAX} series; new ones are not kept");
-                    }
-                    continue;
-                }
+                None if !self.limits.admit(&sample.name) => continue,
                 None => self.series.entry(Labels::from_text(&self.text)).or_default(),
             };
             self.sample_count += u64::from(column.push(slot, sample.value));
@@ -199,4 +225,20 @@ fn read_record(log: &mut impl io::Read, bytes: &mut Vec<u8>) -> Option<u64> {
     log.take(u64::from(length)).read_to_end(bytes).ok()?;
     let whole = bytes.len() == length as usize && Some(crc32fast::hash(bytes)) == number(checksum);
     whole.then(|| RECORD_HEADER_BYTES as u64 + u64::from(length))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn details_beyond_their_limit_are_reported_and_displace_nothing() {
+        let (detail, basic) = ("node_cpu_seconds_total", "container_cpu_usage_seconds_total");
+        let mut limits = SeriesLimits { counts: [SERIES_OPEN_MAX - 1, SERIES_DETAILS_MAX - 1] };
+        assert!(limits.admit(detail) && limits.exceeded(None).is_none());
+        assert!(!limits.admit(detail) && limits.admit(basic));
+        assert!(limits.exceeded(Some(detail)).unwrap().contains("detailed series"));
+        assert!(limits.exceeded(None).is_some() && limits.exceeded(Some(basic)).is_none());
+        assert!(!limits.admit("own_total") && limits.exceeded(Some(basic)).is_some());
+    }
 }

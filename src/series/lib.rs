@@ -16,6 +16,7 @@ mod budget;
 mod column;
 mod series_set;
 mod head;
+pub mod job_label;
 mod labels;
 pub mod names;
 mod pattern;

@@ -18,6 +18,14 @@ pub const TASK: &str = "orch_task";
 pub const ALLOCATION: &str = "orch_allocation_info";
 /// 1 for each node, with its state.
 pub const NODE: &str = "orch_node_info";
+/// Busy time of all CPUs of a host: one series instead of eight for each CPU.
+pub const NODE_CPU_USED: &str = "orch_node_cpu_used_seconds_total";
+/// Devices of a host that are beyond the limit.
+pub const NODE_UNMEASURED: &str = "orch_node_unmeasured_devices";
+/// How orch's own series of hosts begin.
+pub(crate) const NODE_PREFIX: &str = "orch_node_";
+/// How the series of proxies begin.
+pub(crate) const PROXY_PREFIX: &str = "orch_proxy_";
 /// Cores that a job reserves.
 pub const RESERVED_CPU: &str = "orch_job_reserved_cpu_cores";
 /// Memory that a job reserves.
@@ -52,6 +60,27 @@ pub const PROXY_SECONDS_COUNT: &str = "orch_proxy_response_seconds_count";
 /// See [`PROXY_SECONDS_BUCKET`].
 pub const PROXY_SECONDS_SUM: &str = "orch_proxy_response_seconds_sum";
 
+/// Whether a series is one of node_exporter or cAdvisor beyond the basic use of CPU, memory, disk
+/// and network.
+pub(crate) fn is_detail(name: &str) -> bool {
+    const BASIC: &[&str] = &[
+        "cpu_cfs_",
+        "cpu_usage_",
+        "filesystem_",
+        "fs_",
+        "load",
+        "memory_Mem",
+        "memory_working_",
+        "oom_",
+        "spec_",
+        "start_",
+    ];
+    let rest = name.strip_prefix("node_").or_else(|| name.strip_prefix("container_"));
+    rest.is_some_and(|rest| {
+        !rest.ends_with("_bytes_total") && !BASIC.iter().any(|basic| rest.starts_with(basic))
+    })
+}
+
 /// The metrics, each with its help text.
 pub const MEASURED: &[(&str, &str)] = &[
     (
@@ -66,37 +95,83 @@ pub const MEASURED: &[(&str, &str)] = &[
         "container_cpu_cfs_throttled_seconds_total",
         "Time for which the task was held back by its CPU limit",
     ),
+    ("container_cpu_system_seconds_total", "CPU time in the kernel"),
     ("container_cpu_usage_seconds_total", "CPU time"),
+    ("container_cpu_user_seconds_total", "CPU time outside the kernel"),
     ("container_file_descriptors", "Open files and sockets"),
     ("container_fs_reads_bytes_total", "Bytes read from disks"),
+    ("container_fs_usage_bytes", "Size of the task's files, without its image and volumes"),
     ("container_fs_writes_bytes_total", "Bytes written to disks"),
+    ("container_last_seen", "When the task last ran; ends 5 minutes after that"),
     ("container_memory_cache", "Page cache"),
+    ("container_memory_max_usage_bytes", "Peak of memory, including page cache"),
     ("container_memory_rss", "Memory without page cache"),
+    ("container_memory_swap", "Swap space in use"),
     ("container_memory_usage_bytes", "Memory, including page cache"),
     ("container_memory_working_set_bytes", "Memory without page cache that the kernel can drop"),
     ("container_network_receive_bytes_total", "Bytes received"),
     ("container_network_receive_errors_total", "Errors while receiving"),
+    ("container_network_receive_packets_dropped_total", "Packets dropped while receiving"),
+    ("container_network_receive_packets_total", "Packets received"),
     ("container_network_transmit_bytes_total", "Bytes sent"),
     ("container_network_transmit_errors_total", "Errors while sending"),
-    ("container_oom_events_total", "Processes that were killed because memory ran out"),
+    ("container_network_transmit_packets_dropped_total", "Packets dropped while sending"),
+    ("container_network_transmit_packets_total", "Packets sent"),
+    ("container_oom_events_total", "Kills for lack of memory, across the allocation's restarts"),
     ("container_processes", "Processes"),
+    ("container_spec_cpu_period", "Period of the CPU limit, in microseconds"),
+    ("container_spec_cpu_quota", "CPU limit, in microseconds per period; absent: none"),
     ("container_spec_memory_limit_bytes", "Memory limit; absent: none"),
     ("container_start_time_seconds", "Start of the task, in seconds since 1970"),
     ("container_threads", "Threads"),
     ("machine_cpu_cores", "CPUs of the host"),
+    ("machine_memory_bytes", "Memory of the host"),
+    ("node_arp_entries", "Entries in the ARP table"),
+    ("node_bonding_active", "Members of the bond that are up"),
+    ("node_bonding_slaves", "Members of the bond"),
     ("node_boot_time_seconds", "Start of the host, in seconds since 1970"),
-    ("node_cpu_seconds_total", "CPU time by mode, as the average of all CPUs, with cpu=\"0\""),
+    ("node_context_switches_total", "Context switches"),
+    ("node_cpu_guest_seconds_total", "CPU time of virtual machines"),
+    ("node_cpu_seconds_total", "Time of each CPU, by mode"),
+    ("node_disk_discard_time_seconds_total", "Time of all discards"),
+    ("node_disk_discarded_sectors_total", "Sectors discarded"),
+    ("node_disk_discards_completed_total", "Discards"),
+    ("node_disk_discards_merged_total", "Discards merged with others"),
+    ("node_disk_flush_requests_time_seconds_total", "Time of all flushes"),
+    ("node_disk_flush_requests_total", "Flushes"),
+    ("node_disk_io_now", "Requests in flight"),
     ("node_disk_io_time_seconds_total", "Time in which the disk was busy"),
+    (
+        "node_disk_io_time_weighted_seconds_total",
+        "Time of all requests; its rate is the queue length",
+    ),
     ("node_disk_read_bytes_total", "Bytes read"),
+    ("node_disk_read_time_seconds_total", "Time of all reads"),
     ("node_disk_reads_completed_total", "Reads"),
+    ("node_disk_reads_merged_total", "Reads merged with others"),
+    ("node_disk_write_time_seconds_total", "Time of all writes"),
     ("node_disk_writes_completed_total", "Writes"),
+    ("node_disk_writes_merged_total", "Writes merged with others"),
     ("node_disk_written_bytes_total", "Bytes written"),
+    ("node_entropy_available_bits", "Available entropy"),
+    ("node_entropy_pool_size_bits", "Size of the entropy pool"),
+    ("node_filefd_allocated", "Open files"),
+    ("node_filefd_maximum", "Limit of open files"),
     ("node_filesystem_avail_bytes", "Bytes that users other than root can still write"),
+    ("node_filesystem_device_error", "1 if the file system can't be measured"),
+    ("node_filesystem_files", "Inodes"),
+    ("node_filesystem_files_free", "Free inodes"),
     ("node_filesystem_free_bytes", "Free bytes"),
+    ("node_filesystem_readonly", "1 if it is mounted read-only"),
     ("node_filesystem_size_bytes", "Size of the file system"),
+    ("node_forks_total", "Processes and threads created"),
+    ("node_intr_total", "Interrupts"),
     ("node_load1", "Processes that run or wait, averaged over a minute"),
     ("node_load15", "Processes that run or wait, averaged over 15 minutes"),
     ("node_load5", "Processes that run or wait, averaged over 5 minutes"),
+    ("node_md_disks", "Disks of the RAID array: active, failed or spare"),
+    ("node_md_disks_required", "Disks of the complete RAID array"),
+    ("node_md_state", "1 if the RAID array is inactive; no other `state` is reported"),
     ("node_memory_Buffers_bytes", "Memory of buffers"),
     ("node_memory_Cached_bytes", "Page cache"),
     ("node_memory_MemAvailable_bytes", "Memory that new processes can get"),
@@ -104,17 +179,44 @@ pub const MEASURED: &[(&str, &str)] = &[
     ("node_memory_MemTotal_bytes", "Memory"),
     ("node_memory_SwapFree_bytes", "Unused swap space"),
     ("node_memory_SwapTotal_bytes", "Swap space"),
+    ("node_network_carrier", "1 if the device has a link"),
+    ("node_network_carrier_changes_total", "Times that the link came or went"),
+    ("node_network_mtu_bytes", "Maximum size of a packet"),
     ("node_network_receive_bytes_total", "Bytes received"),
+    ("node_network_receive_compressed_total", "Compressed packets received"),
     ("node_network_receive_drop_total", "Packets that were dropped while receiving"),
     ("node_network_receive_errs_total", "Errors while receiving"),
+    ("node_network_receive_fifo_total", "Overruns of the receive buffer"),
+    ("node_network_receive_frame_total", "Malformed frames received"),
+    ("node_network_receive_multicast_total", "Multicast packets received"),
+    ("node_network_receive_packets_total", "Packets received"),
+    ("node_network_speed_bytes", "Speed of the link per second; negative if unknown"),
     ("node_network_transmit_bytes_total", "Bytes sent"),
+    ("node_network_transmit_carrier_total", "Carrier errors while sending"),
+    ("node_network_transmit_colls_total", "Collisions"),
+    ("node_network_transmit_compressed_total", "Compressed packets sent"),
     ("node_network_transmit_drop_total", "Packets that were dropped while sending"),
     ("node_network_transmit_errs_total", "Errors while sending"),
+    ("node_network_transmit_fifo_total", "Errors of the send buffer"),
+    ("node_network_transmit_packets_total", "Packets sent"),
+    ("node_network_transmit_queue_length", "Packets that the send queue can hold"),
+    ("node_network_up", "1 if the device's state is up"),
+    ("node_nf_conntrack_entries", "Tracked connections"),
+    ("node_nf_conntrack_entries_limit", "Limit of tracked connections"),
     ("node_pressure_cpu_waiting_seconds_total", "Time in which processes waited for a CPU"),
     ("node_pressure_io_stalled_seconds_total", "Time in which all processes waited for disks"),
     ("node_pressure_io_waiting_seconds_total", "Time in which processes waited for disks"),
     ("node_pressure_memory_stalled_seconds_total", "Time in which all processes waited for memory"),
     ("node_pressure_memory_waiting_seconds_total", "Time in which processes waited for memory"),
+    ("node_procs_blocked", "Processes that wait for disks"),
+    ("node_procs_running", "Processes that run or wait for a CPU"),
+    ("node_schedstat_running_seconds_total", "Time for which processes ran on the CPU"),
+    ("node_schedstat_timeslices_total", "Time slices of the CPU"),
+    ("node_schedstat_waiting_seconds_total", "Time for which processes waited for the CPU"),
+    ("node_softnet_dropped_total", "Packets dropped from the CPU's backlog"),
+    ("node_softnet_processed_total", "Packets that the CPU has processed"),
+    ("node_softnet_times_squeezed_total", "Times that the CPU left packets for later"),
+    ("node_time_seconds", "The host's clock, in seconds since 1970"),
     ("node_uname_info", "1, with the host's name and kernel"),
     (ALLOCATION, "1 for each allocation that has not ended, with its node, version and state"),
     (CONNECTIONS, "Open connections, by the service or address to which they lead"),
@@ -122,6 +224,8 @@ pub const MEASURED: &[(&str, &str)] = &[
     (RESERVED_CPU, "Cores that the job has reserved, on average over 15 seconds"),
     (RESERVED_GPUS, "GPUs that the job has reserved, on average over 15 seconds"),
     (RESERVED_MEMORY, "Memory that the job has reserved, on average over 15 seconds"),
+    (NODE_CPU_USED, "Busy time of all CPUs together; its rate is the cores in use"),
+    (NODE_UNMEASURED, "Disks, network devices or file systems beyond the limit, by `kind`"),
     (NODE, "1 for each node, with its state"),
     (PROXY_ACTIVE, "Requests and connections that the replica has from the proxy at the moment"),
     (PROXY_CLIENTS, "Open connections of clients to the proxy"),

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::budget::{BudgetError, QueryBudget};
+use super::job_label;
 use super::labels::{Labels, NAME};
 use super::pattern::LabelPattern;
 use crate::limits::SERIES_PATTERN_BYTES_MAX;
@@ -36,6 +37,9 @@ impl SeriesSelection {
     ) -> Result<bool, BudgetError> {
         budget.check()?;
         for matcher in &self.matchers {
+            let added =
+                if job_label::affects(&matcher.label) { job_label::added(labels) } else { None };
+            let labels = added.as_ref().unwrap_or(labels);
             if !matcher.matches_value(labels.get(&matcher.label), budget)? {
                 return Ok(false);
             }

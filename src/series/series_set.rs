@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::job_label;
 use super::labels::Labels;
 use super::points::{Points, Rollup, Series};
 use super::store::SeriesError;
@@ -43,6 +44,15 @@ impl SeriesSet {
         known.merge(points);
         known.shrink();
         bytes + known.bytes().saturating_sub(before)
+    }
+
+    /// Adds the label `job` to stored series, and merges those that then have the same labels.
+    #[must_use]
+    pub fn with_job_labels(mut self) -> Self {
+        for (labels, points) in std::mem::take(&mut self.series) {
+            self.put(job_label::added(&labels).unwrap_or(labels), points);
+        }
+        self
     }
 
     /// Bytes of memory.

@@ -200,6 +200,11 @@ impl SeriesStore {
         self.0.blocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Why series of the current hour are dropped, if any are.
+    pub fn overflow(&self) -> Option<String> {
+        self.heads().open.values().next_back()?.limits.exceeded(None)
+    }
+
     pub fn size(&self) -> StoreSize {
         let heads = self.heads();
         let series = heads.open.values().next_back().map_or(0, |head| head.series.len());
@@ -277,6 +282,8 @@ impl SeriesStore {
         found: &mut SeriesSet,
         budget: &QueryBudget,
     ) -> Result<(), BudgetError> {
+        let exceeded = |head: &HeadBlock| head.limits.exceeded(selection.name());
+        found.gaps.extend(self.heads().by_log(log).and_then(exceeded));
         let mut last = None;
         loop {
             let next =

@@ -79,8 +79,8 @@ impl Controller for StateSampler {
     const NAME: &'static str = "measurements";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        self.0.sample_loop().await;
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        self.0.sample_loop(context).await;
         Ok(())
     }
 }
@@ -112,9 +112,10 @@ impl MetricsStore {
 
     /// At each point of the grid, records series derived from the state, and runs the store's
     /// maintenance.
-    async fn sample_loop(&self) {
+    async fn sample_loop(&self, context: &RunContext) {
         let Shared { consensus, store, metrics, .. } = &*self.0;
         let Some(store) = store else { return };
+        let mut was_full = false;
         loop {
             let now = millis(consensus);
             let at = (now.div_euclid(GRID_MS) + 1) * GRID_MS;
@@ -136,9 +137,19 @@ impl MetricsStore {
                     }
                 }
                 store.tick(i64::try_from(clock.now().0).unwrap_or_default());
-                store.size()
+                (store.size(), store.overflow())
             });
-            if let Ok(size) = kept.await {
+            if let Ok((size, overflow)) = kept.await {
+                match &overflow {
+                    Some(why) => {
+                        if !was_full {
+                            tracing::warn!("{why}");
+                        }
+                        context.failed(why);
+                    }
+                    None => context.recovered(),
+                }
+                was_full = overflow.is_some();
                 metrics.series.set(i64::try_from(size.series).unwrap_or(i64::MAX));
                 metrics.series_bytes.set(i64::try_from(size.bytes).unwrap_or(i64::MAX));
             }
@@ -230,6 +241,8 @@ impl SeriesReader {
                 unreachable.insert(name.clone(), status);
             }
         }
+        let found = found.with_job_labels();
+        budget.settle(before + found.bytes())?;
         Ok(found)
     }
 }

@@ -318,6 +318,7 @@ fn measurements() {
     let found = store.select(&wanted).unwrap().pack(1 << 20).unwrap().remove(0);
     let inputs = [
         [&[0], page.as_bytes()].concat(),
+        b"\0cpu0 1 2\nA(b): 3 kB\nTcp: InSegs\nTcp: 4\nmd0 : active a[0]\n [2/1]\n".to_vec(),
         [&[1], packed.as_slice()].concat(),
         [&[2], found.as_slice()].concat(),
         [&[3], line.as_slice()].concat(),

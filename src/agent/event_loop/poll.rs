@@ -142,7 +142,9 @@ impl EventLoop {
                     let ip = reachable(port.address_on(self.config.bind_address));
                     Some((source, SocketAddr::new(ip, port.host)))
                 });
+                let disk = self.disk_usage.get(task.runtime());
                 targets.push(MeasureTarget {
+                    disk_used: disk.and_then(|disk| disk.used.get(&key).copied()),
                     key,
                     job: assignment.spec.id(),
                     index: assignment.index,
@@ -150,6 +152,7 @@ impl EventLoop {
                     groups: groups.unwrap_or_default(),
                     started_at: task.started_at(),
                     restarts: task.restarts(),
+                    oom_kills: 0,
                     metrics,
                 });
             }
@@ -181,9 +184,16 @@ impl EventLoop {
         });
     }
 
-    pub(super) fn measure_disk(&mut self) {
-        let owner = self.owner.borrow().clone();
-        let Some(owner) = owner else { return };
+    /// Measures the disk usage of all tasks for their series, if that is due.
+    pub(super) fn refresh_disk_usage(&mut self) {
+        let tasks = self.converge.allocs().values().flat_map(|alloc| alloc.tasks.values());
+        let mut due: BTreeSet<_> =
+            tasks.filter(|task| task.running()).map(|task| task.runtime()).collect();
+        due.retain(|word| self.disk_usage.get(word).is_none_or(|last| last.next <= Instant::now()));
+        self.measure_disk(due);
+    }
+
+    pub(super) fn measure_limited_disks(&mut self) {
         let limited: BTreeSet<_> = self
             .converge
             .allocs()
@@ -192,7 +202,13 @@ impl EventLoop {
             .filter(|task| task.resources.disk.is_some())
             .map(|task| task.runtime.as_str())
             .collect();
-        for word in limited {
+        self.measure_disk(limited);
+    }
+
+    fn measure_disk(&mut self, runtimes: BTreeSet<&'static str>) {
+        let owner = self.owner.borrow().clone();
+        let Some(owner) = owner else { return };
+        for word in runtimes {
             let Some(runtime) = self.runtimes.get(word).cloned() else { continue };
             // The runtime may have to walk through all files.
             if !self.measuring.insert(word) {
@@ -241,6 +257,22 @@ impl EventLoop {
                 self.reconcile(converge::Event::OverDisk { key, used, limit }).await;
             }
         }
+    }
+}
+
+/// The disk usage of a runtime's tasks.
+#[derive(Debug)]
+pub(super) struct DiskUsage {
+    used: BTreeMap<TaskKey, u64>,
+    /// When it is measured again, unless a task has a limit.
+    next: Instant,
+}
+
+impl DiskUsage {
+    /// Walking through files gets 0.2 % of the time, at intervals from a minute to six hours.
+    pub(super) fn new(used: BTreeMap<TaskKey, u64>, took_ms: u64) -> Self {
+        let pause = Duration::from_secs((took_ms / 2).clamp(60, 6 * 3600));
+        Self { used, next: Instant::now() + pause }
     }
 }
 

@@ -1,9 +1,12 @@
 //! A task's resource usage, from its control groups of version 1 or 2.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use super::proc_files::{TICKS_PER_SECOND, field, number};
 use super::series::SampleGroup;
+use super::task_history::GroupKills;
 use crate::agent::cgroup;
 use crate::agent::usage::UsageSample;
 
@@ -35,6 +38,8 @@ struct MemoryUsage {
     rss: Option<f64>,
     cache: Option<f64>,
     limit: Option<f64>,
+    /// Only version 1 has it in `memory.stat`.
+    swap: Option<f64>,
 }
 
 impl CgroupReader {
@@ -58,11 +63,28 @@ impl CgroupReader {
     }
 
     fn number(&self, controller: &str, file: &str) -> Option<f64> {
-        self.text(controller, file).trim().parse().ok()
+        number(&self.text(controller, file))
     }
 
     pub(super) fn processes(&self) -> Option<Vec<u32>> {
         cgroup::processes(&self.dir("memory"))
+    }
+
+    pub(super) fn oom_kills(&self) -> Option<GroupKills> {
+        let inode = fs::metadata(self.dir("memory")).ok()?.ino();
+        let events = if self.unified { "memory.events" } else { "memory.oom_control" };
+        Some(GroupKills { inode, count: field(&self.text("memory", events), "oom_kill")? as u64 })
+    }
+
+    /// The CPU limit: microseconds of CPU time, and of the period in which they may be used.
+    fn cpu_limit(&self) -> Option<(f64, f64)> {
+        if self.unified {
+            let text = self.text("cpu", "cpu.max");
+            let (quota, period) = text.split_once(' ')?;
+            return number(quota).zip(number(period));
+        }
+        let quota = self.number("cpu", "cpu.cfs_quota_us").filter(|quota| *quota > 0.0)?;
+        Some((quota, self.number("cpu", "cpu.cfs_period_us")?))
     }
 
     fn memory(&self) -> MemoryUsage {
@@ -82,6 +104,7 @@ impl CgroupReader {
             working_set: used.map(|used| (used - inactive).max(0.0)),
             rss: field(&stat, rss),
             cache: field(&stat, cache),
+            swap: field(&stat, "total_swap"),
             limit: self.number("memory", limit).filter(|limit| *limit < NO_LIMIT),
         }
     }
@@ -119,6 +142,17 @@ impl CgroupReader {
             )
         };
         add("container_cpu_usage_seconds_total", used);
+        let [user, system] = if self.unified {
+            ["user_usec", "system_usec"].map(micros)
+        } else {
+            let stat = self.text("cpuacct", "cpuacct.stat");
+            ["user", "system"].map(|mode| field(&stat, mode).map(|ticks| ticks / TICKS_PER_SECOND))
+        };
+        add("container_cpu_user_seconds_total", user);
+        add("container_cpu_system_seconds_total", system);
+        let (quota, period) = self.cpu_limit().unzip();
+        add("container_spec_cpu_quota", quota);
+        add("container_spec_cpu_period", period);
         // Only tasks with a limit have periods.
         if let Some(periods) = field(&cpu, "nr_periods").filter(|periods| *periods > 0.0) {
             add("container_cpu_cfs_periods_total", Some(periods));
@@ -132,8 +166,13 @@ impl CgroupReader {
         add("container_memory_rss", memory.rss);
         add("container_memory_cache", memory.cache);
         add("container_spec_memory_limit_bytes", memory.limit);
-        let events = if self.unified { "memory.events" } else { "memory.oom_control" };
-        add("container_oom_events_total", field(&self.text("memory", events), "oom_kill"));
+        let (swap, peak) = if self.unified {
+            (self.number("memory", "memory.swap.current"), "memory.peak")
+        } else {
+            (memory.swap, "memory.max_usage_in_bytes")
+        };
+        add("container_memory_swap", swap);
+        add("container_memory_max_usage_bytes", self.number("memory", peak));
 
         let [reads, writes] = self.transferred(devices);
         add("container_fs_reads_bytes_total", reads);
@@ -173,12 +212,6 @@ fn is_on_top_of(device: &Path, others: &[&str]) -> bool {
     })
 }
 
-/// The value of a key in a file with one `KEY VALUE` per line.
-fn field(text: &str, name: &str) -> Option<f64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
-    line.trim().parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -189,12 +222,19 @@ mod tests {
         let groups = CgroupReader::find(root, &places).unwrap();
         let mut group = SampleGroup::default();
         groups.measure(&mut group, &root.join("block"));
+        if let Some(kills) = groups.oom_kills() {
+            group.add("kills", kills.count as f64);
+        }
         let samples = group.samples.into_iter().map(|sample| (sample.name, sample.value));
         (samples.collect(), groups.processes().unwrap())
     }
 
     const EXPECTED: &[(&str, f64)] = &[
         ("container_cpu_usage_seconds_total", 12.345_678),
+        ("container_cpu_user_seconds_total", 10.0),
+        ("container_cpu_system_seconds_total", 2.25),
+        ("container_spec_cpu_quota", 50_000.0),
+        ("container_spec_cpu_period", 100_000.0),
         ("container_cpu_cfs_periods_total", 200.0),
         ("container_cpu_cfs_throttled_periods_total", 17.0),
         ("container_cpu_cfs_throttled_seconds_total", 1.5),
@@ -203,10 +243,12 @@ mod tests {
         ("container_memory_rss", 30_000_000.0),
         ("container_memory_cache", 20_000_000.0),
         ("container_spec_memory_limit_bytes", 134_217_728.0),
-        ("container_oom_events_total", 2.0),
+        ("container_memory_swap", 4096.0),
+        ("container_memory_max_usage_bytes", 60_000_000.0),
         ("container_fs_reads_bytes_total", 5120.0),
         ("container_fs_writes_bytes_total", 12_288.0),
         ("container_threads", 9.0),
+        ("kills", 2.0),
     ];
 
     fn assert_expected(measured: &[(String, f64)]) {
@@ -225,10 +267,13 @@ mod tests {
             (file("cgroup.procs"), "4711\n4720\n"),
             (
                 file("cpu.stat"),
-                "usage_usec 12345678\nuser_usec 10000000\nsystem_usec 2345678\n\
+                "usage_usec 12345678\nuser_usec 10000000\nsystem_usec 2250000\n\
                  core_sched.force_idle_usec 0\nnr_periods 200\nnr_throttled 17\nthrottled_usec 1500000\n\
                  nr_bursts 0\nburst_usec 0\n",
             ),
+            (file("cpu.max"), "50000 100000\n"),
+            (file("memory.swap.current"), "4096\n"),
+            (file("memory.peak"), "60000000\n"),
             (file("memory.current"), "52428800\n"),
             (file("memory.max"), "134217728\n"),
             (
@@ -251,7 +296,8 @@ mod tests {
         assert_expected(&samples);
         assert_eq!(processes, [4711, 4720]);
         fs::write(root.path().join(scope).join("memory.max"), "max\n").unwrap();
-        assert_eq!(measured(root.path(), scope).0.len(), EXPECTED.len() - 1);
+        fs::write(root.path().join(scope).join("cpu.max"), "max 100000\n").unwrap();
+        assert_eq!(measured(root.path(), scope).0.len(), EXPECTED.len() - 3);
     }
 
     #[test]
@@ -292,12 +338,17 @@ mod tests {
                 "cpu/docker/4e1f/cpu.stat",
                 "nr_periods 200\nnr_throttled 17\nthrottled_time 1500000000\n",
             ),
+            ("cpuacct/docker/4e1f/cpuacct.stat", "user 1000\nsystem 225\n"),
+            ("cpu/docker/4e1f/cpu.cfs_quota_us", "50000\n"),
+            ("cpu/docker/4e1f/cpu.cfs_period_us", "100000\n"),
+            ("memory/docker/4e1f/memory.max_usage_in_bytes", "60000000\n"),
             ("memory/docker/4e1f/cgroup.procs", "4711\n"),
             ("memory/docker/4e1f/memory.usage_in_bytes", "52428800\n"),
             ("memory/docker/4e1f/memory.limit_in_bytes", "134217728\n"),
             (
                 "memory/docker/4e1f/memory.stat",
-                "cache 5\nrss 6\ntotal_cache 20000000\ntotal_rss 30000000\ntotal_inactive_file 10000000\n",
+                "cache 5\nrss 6\ntotal_swap 4096\n\
+                 total_cache 20000000\ntotal_rss 30000000\ntotal_inactive_file 10000000\n",
             ),
             (
                 "memory/docker/4e1f/memory.oom_control",

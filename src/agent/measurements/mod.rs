@@ -12,6 +12,7 @@ mod exposition;
 mod open_files;
 mod cgroups;
 mod host;
+mod proc_files;
 mod round;
 mod scrape;
 mod send;
@@ -19,8 +20,10 @@ mod sockets;
 mod netns;
 mod connections;
 mod target;
+mod task_history;
 
 pub use self::exposition::parse;
+pub use self::proc_files::parse_proc;
 pub(super) use self::round::MeasurementLoop;
 pub use self::round::next_point;
 pub use self::send::MeasurementQueue;

@@ -20,6 +20,7 @@ use super::send::MeasurementQueue;
 use super::series::names::{CONNECTIONS, FAILED, RESTARTS, UNANSWERED};
 use super::series::{GRID_MS, SampleBatch, SampleGroup};
 use super::target::MeasureTarget;
+use super::task_history::TaskHistory;
 use crate::agent::cgroup::ROOT;
 use crate::agent::event::Event;
 use crate::clock::SharedClock;
@@ -68,7 +69,7 @@ impl MeasurementLoop {
             let (services, own) = (self.services.clone(), self.own);
             let (mut own_reader, seen) = (reader.take().unwrap_or_default(), targets.clone());
             let read = tokio::task::spawn_blocking(move || {
-                let groups = own_reader.read(&seen, services.as_ref(), own);
+                let groups = own_reader.read(&seen, services.as_ref(), own, at / 1000);
                 (own_reader, groups)
             });
             let (read, pages) = tokio::join!(read, join_all(targets.iter().map(scrape)));
@@ -109,12 +110,17 @@ pub async fn next_point(clock: &SharedClock) -> i64 {
 #[derive(Debug)]
 struct KernelReader {
     host: HostReader,
+    history: TaskHistory,
     namespaces: NamespaceCache,
 }
 
 impl Default for KernelReader {
     fn default() -> Self {
-        Self { host: HostReader::new(), namespaces: NamespaceCache::default() }
+        Self {
+            host: HostReader::new(),
+            history: TaskHistory::default(),
+            namespaces: NamespaceCache::default(),
+        }
     }
 }
 
@@ -129,8 +135,9 @@ impl KernelReader {
         targets: &[MeasureTarget],
         services: Option<&Services>,
         own: Option<IpAddr>,
+        now: i64,
     ) -> Vec<SampleGroup> {
-        let mut groups = vec![self.host.measure()];
+        let mut groups = vec![self.host.measure(now)];
         let here = namespace_of("self");
         // By the inodes of their namespaces.
         let mut networks: BTreeMap<u64, ReplicaNetwork> = BTreeMap::new();
@@ -138,7 +145,13 @@ impl KernelReader {
         let mut on_host: BTreeMap<u32, usize> = BTreeMap::new();
         for (number, target) in targets.iter().enumerate() {
             let mut group = target.group();
-            if let Some(used) = CgroupReader::find(Path::new(ROOT), &target.groups) {
+            let cgroup = CgroupReader::find(Path::new(ROOT), &target.groups);
+            let kills = cgroup.as_ref().and_then(CgroupReader::oom_kills);
+            self.history.running(target, kills, now, &mut group);
+            if let Some(bytes) = target.disk_used {
+                group.add("container_fs_usage_bytes", bytes as f64);
+            }
+            if let Some(used) = cgroup {
                 used.measure(&mut group, Path::new(BLOCK_DEVICES));
                 let processes = used.processes();
                 if let Some(processes) = &processes {
@@ -188,6 +201,7 @@ impl KernelReader {
                 }
             }
         }
+        groups.extend(self.history.ended(now));
         groups
     }
 }
@@ -203,9 +217,13 @@ fn measure_network(process: u32, group: &mut SampleGroup) -> TcpCounters {
     for (name, fields) in host::devices(&counters).filter(|(name, _)| *name != "lo") {
         for (at, metric) in [
             (0, "container_network_receive_bytes_total"),
+            (1, "container_network_receive_packets_total"),
             (2, "container_network_receive_errors_total"),
+            (3, "container_network_receive_packets_dropped_total"),
             (8, "container_network_transmit_bytes_total"),
+            (9, "container_network_transmit_packets_total"),
             (10, "container_network_transmit_errors_total"),
+            (11, "container_network_transmit_packets_dropped_total"),
         ] {
             if let Some(value) = fields.get(at) {
                 group.add_with(metric, [("interface", name)], *value);

@@ -28,7 +28,7 @@ pub(super) async fn scrape(target: &MeasureTarget) -> Option<(SampleGroup, Resul
     let read =
         read.unwrap_or_else(|_| Err(format!("no answer within {} s", SCRAPE_TIMEOUT.as_secs())));
     let samples = read.and_then(|text| parse(&text));
-    let mut group = target.group();
+    let mut group = target.scrape_group();
     group.add("up", f64::from(u8::from(samples.is_ok())));
     group.add("scrape_duration_seconds", began.elapsed().as_millis() as f64 / 1000.0);
     let outcome = samples.map(|samples| {

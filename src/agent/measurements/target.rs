@@ -6,8 +6,8 @@ use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use std::net::SocketAddr;
 
-use super::series::SampleGroup;
 use super::series::names::{JOB, NAME, PROJECT, REPLICA, TASK};
+use super::series::{SampleGroup, job_label};
 
 /// A running task as it is measured.
 #[derive(Debug, Clone)]
@@ -20,6 +20,10 @@ pub(crate) struct MeasureTarget {
     pub(crate) groups: Vec<String>,
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) restarts: u32,
+    /// Its exits for lack of memory in this allocation.
+    pub(crate) oom_kills: u32,
+    /// Bytes of its files, if they have been measured.
+    pub(crate) disk_used: Option<u64>,
     /// Where its own metrics are.
     pub(crate) metrics: Option<(MetricsSource, SocketAddr)>,
 }
@@ -33,6 +37,14 @@ impl MeasureTarget {
     /// `PROJECT/JOB`.
     pub(super) fn job_name(&self) -> String {
         format!("{}/{}", self.job.project, self.job.name)
+    }
+
+    /// An empty group with the labels of its own metrics.
+    pub(super) fn scrape_group(&self) -> SampleGroup {
+        let mut group = self.group();
+        let job = job_label::of_task(&self.replica(), self.key.task.as_str());
+        group.labels.push((job_label::LABEL.to_owned(), job));
+        group
     }
 
     /// An empty group with the labels of all its metrics.

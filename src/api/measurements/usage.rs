@@ -14,14 +14,16 @@ use crate::api::view::usage::{AllocationUse, NodeUse, UsageHistory, UsageReply};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::name::JobName;
 use crate::model::time::Timestamp;
-use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA};
+use crate::series::names::{
+    ALLOCATION, INSTANCE, JOB, NAME, NODE, NODE_CPU_USED, PROJECT, REPLICA,
+};
 use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{GRID_MS, Labels};
 
 /// Number of intervals in a history.
 const HISTORY_POINTS: i64 = 40;
 /// Matches idle CPU time.
-const IDLE: &str = "mode=~\"idle|iowait\"";
+const IDLE: &str = "mode=~'idle|iowait',cpu=~'0|average',name=''";
 
 type ValuesByKey = BTreeMap<String, f64>;
 
@@ -217,10 +219,12 @@ async fn nodes(
     reader: &mut UsageReader,
     since: Option<(i64, i64)>,
 ) -> Result<Vec<NodeUse>, MetricsQueryError> {
+    // Agents of 0.2 only send the average of their CPUs.
     let cpu = |range: i64| {
         format!(
-            "(1 - sum by ({INSTANCE}) (rate(node_cpu_seconds_total{{{IDLE}}}[{range}s]))) \
-             * on ({INSTANCE}) machine_cpu_cores"
+            "sum by ({INSTANCE}) (rate({NODE_CPU_USED}{{name=''}}[{range}s])) or \
+             (1 - sum by ({INSTANCE}) (rate(node_cpu_seconds_total{{{IDLE}}}[{range}s]))) \
+             * on ({INSTANCE}) machine_cpu_cores{{name=''}}"
         )
     };
     let memory = "node_memory_MemTotal_bytes - node_memory_MemAvailable_bytes";

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use prometheus::proto::MetricType;
 use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     Opts, Registry, TextEncoder,
@@ -374,5 +375,34 @@ impl Metrics {
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
+    }
+
+    /// Calls `sample` with the name, labels and value of each line that [`Self::render`] writes.
+    pub fn each_sample(&self, mut sample: impl FnMut(&str, &[(&str, &str)], f64)) {
+        for family in self.registry.gather() {
+            let name = family.name();
+            for metric in family.get_metric() {
+                let labels: Vec<_> =
+                    metric.get_label().iter().map(|pair| (pair.name(), pair.value())).collect();
+                match family.get_field_type() {
+                    MetricType::COUNTER => sample(name, &labels, metric.get_counter().get_value()),
+                    MetricType::HISTOGRAM => {
+                        let histogram = metric.get_histogram();
+                        let all = histogram.get_sample_count();
+                        let buckets = histogram.get_bucket().iter();
+                        let buckets = buckets
+                            .map(|one| (one.upper_bound().to_string(), one.cumulative_count()));
+                        for (bound, count) in buckets.chain([("+Inf".to_owned(), all)]) {
+                            let mut labels = labels.clone();
+                            labels.push(("le", bound.as_str()));
+                            sample(&format!("{name}_bucket"), &labels, count as f64);
+                        }
+                        sample(&format!("{name}_sum"), &labels, histogram.get_sample_sum());
+                        sample(&format!("{name}_count"), &labels, all as f64);
+                    }
+                    _ => sample(name, &labels, metric.get_gauge().get_value()),
+                }
+            }
+        }
     }
 }

@@ -265,9 +265,11 @@ pub const SCRAPE_BYTES_MAX: usize = 4 << 20;
 /// Series of the metrics page of a task.
 pub const SCRAPE_SERIES_MAX: usize = 5000;
 /// File systems of a node that are measured.
-pub const MEASURED_FILE_SYSTEMS_MAX: usize = 16;
+pub const MEASURED_FILE_SYSTEMS_MAX: usize = 64;
 /// Disks of a node that are measured, and network devices.
-pub const MEASURED_DEVICES_MAX: usize = 32;
+pub const MEASURED_DEVICES_MAX: usize = 64;
+/// CPUs of a node up to which guest time, scheduler and softnet counters are measured.
+pub const MEASURED_CPU_DETAILS_MAX: usize = 16;
 /// Processes of a task whose open files are counted.
 pub const MEASURED_PROCESSES_MAX: usize = 64;
 /// Addresses of one replica's connections that are told apart; the rest is counted together.
@@ -276,6 +278,8 @@ pub const CONNECTION_PEERS_TRACKED: usize = 20;
 pub const SERIES_MESSAGE_BYTES: usize = 1 << 20;
 /// Series of one hour that a server keeps.
 pub const SERIES_OPEN_MAX: usize = 2_000_000;
+/// Detailed series of hosts and tasks that a server keeps of one hour, beside the others.
+pub const SERIES_DETAILS_MAX: usize = 2_000_000;
 /// Bytes of columns in one chunk of a file. Internal.
 pub const SERIES_CHUNK_BYTES: usize = 128 << 10;
 /// Bytes of a chunk that is read. Internal.

@@ -6,6 +6,7 @@ use promql_parser::parser::{BinModifier, BinaryExpr, LabelModifier, VectorMatchC
 
 use super::QueryError;
 use super::eval::{Evaluator, ExprValue, StepSeries, check_labels, distinct, failed, unsupported};
+use crate::job_label::without_implied;
 use crate::labels::Labels;
 
 /// An operator for two numbers. A comparison has a result of 0 or 1.
@@ -104,9 +105,11 @@ fn combine(
 /// The labels by which series of both sides belong together.
 fn signature(labels: &Labels, modifier: &BinModifier) -> Labels {
     match &modifier.matching {
-        None => labels.nameless(),
+        None => without_implied(labels.nameless()),
         Some(LabelModifier::Include(on)) => labels.only(&on.labels),
-        Some(LabelModifier::Exclude(ignoring)) => labels.nameless().without(&ignoring.labels),
+        Some(LabelModifier::Exclude(ignoring)) => {
+            without_implied(labels.nameless().without(&ignoring.labels))
+        }
     }
 }
 

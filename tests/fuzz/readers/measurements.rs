@@ -8,6 +8,8 @@ use orch::series::{SampleBatch, SeriesSet};
 /// What it is, is chosen by the first byte.
 pub fn feed(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else { return };
+    let host = measurements::parse_proc(&|_: &str| String::from_utf8_lossy(data).into_owned());
+    assert!(host.samples.iter().all(|sample| !sample.name.is_empty()));
     match choice % 4 {
         0 => match measurements::parse(&String::from_utf8_lossy(data)) {
             Ok(samples) => assert!(samples.len() <= SCRAPE_SERIES_MAX),

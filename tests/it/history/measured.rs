@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::node_exporter::NodeExporter;
 use crate::support::{Cluster, Http, LONG, wait_until};
 
 /// The series of an answer in PromQL: their labels and numbers.
-fn ask(http: &Http, query: &str) -> Vec<(Value, f64)> {
+pub(super) fn ask(http: &Http, query: &str) -> Vec<(Value, f64)> {
     let form = format!("query={}", query.replace('+', "%2B").replace('&', "%26"));
     let kind = [("content-type", "application/x-www-form-urlencoded")];
     let reply = http.send("POST", "/prometheus/api/v1/query", &kind, form.into()).unwrap();
@@ -18,7 +19,7 @@ fn ask(http: &Http, query: &str) -> Vec<(Value, f64)> {
     rows.iter().map(|row| (row["metric"].clone(), value(row))).collect()
 }
 
-fn wait_for(http: &Http, query: &str) -> Vec<(Value, f64)> {
+pub(super) fn wait_for(http: &Http, query: &str) -> Vec<(Value, f64)> {
     wait_until(query, LONG, || match ask(http, query) {
         rows if rows.is_empty() => Err("no series".to_owned()),
         rows => Ok(rows),
@@ -38,6 +39,7 @@ metrics: http
 
 #[test]
 fn what_was_there_is_seen_later_and_outlives_a_server() {
+    let exporter = NodeExporter::start();
     let mut cluster = Cluster::start(3);
     // Keeps a copy of all services, by which it knows where connections lead.
     let names = cluster.add_agent("n1", &["--runtime", "process"]).port(5353);
@@ -61,6 +63,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     assert!(*bytes > 1000.0, "{memory:?}");
     for (label, value) in [
         ("instance", "n1"),
+        ("job", "cadvisor"),
         ("name", "default/web.0"),
         ("orch_project", "default"),
         ("orch_replica", "0"),
@@ -80,9 +83,17 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
         "orch_connections{orch_job=\"caller\",to=\"default/web\"} == 1",
         "orch_allocation_info{orch_job=\"web\",state=\"running\"}",
         "orch_node_info{instance=\"n1\",state=\"ready\"}",
+        "up{job='default/web.0/web'} * container_cpu_user_seconds_total",
+        "sum by (instance) (container_memory_rss) / node_memory_MemTotal_bytes < 1",
+        "time() - container_last_seen{orch_job='web'} < 60",
+        "container_oom_events_total{orch_job='web'} == 0",
+        // Without a project, so that tokens of projects don't find them.
+        "count(orch_nodes{job='orch-server',state='ready',orch_project=''} == 1) == 3",
+        "orch_raft_fsync_seconds_bucket{instance='s2',le='+Inf'} > 0",
     ] {
         wait_for(&http, query);
     }
+    exporter.compare(&http);
     let refused = http.get("/prometheus/api/v1/query?query=limitk(1,up)");
     assert_eq!((refused.status, refused.text().contains("limitk() is not supported")), (400, true));
     let names = http.get("/prometheus/api/v1/label/orch_job/values").ok().value();
@@ -105,6 +116,14 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
         if jobs(&map).contains("web") { Err(map.to_string()) } else { Ok(()) }
     });
     let at = before["at"].as_str().unwrap();
+
+    // By now there are enough measurements for rates.
+    let dashboard: Value =
+        serde_json::from_str(include_str!("../../../config/grafana.json")).unwrap();
+    for panel in dashboard["panels"].as_array().unwrap() {
+        let query = panel["targets"][0]["expr"].as_str().unwrap();
+        wait_for(&http, &query.replace("$node", "n1").replace("$__rate_interval", "1m"));
+    }
 
     // Each node's measurements are on two servers.
     cluster.kill("s1");

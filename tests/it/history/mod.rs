@@ -3,5 +3,6 @@
 mod bounds;
 mod incidents;
 mod measured;
+mod node_exporter;
 mod output;
 mod prometheus;
