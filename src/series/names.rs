@@ -32,6 +32,10 @@ pub const RESERVED_CPU: &str = "orch_job_reserved_cpu_cores";
 pub const RESERVED_MEMORY: &str = "orch_job_reserved_memory_bytes";
 /// GPUs that a job reserves.
 pub const RESERVED_GPUS: &str = "orch_job_reserved_gpus";
+/// Restarts and reschedules of a job.
+pub const JOB_RESTARTS: &str = "orch_job_restarts_total";
+/// Kills for memory of a job.
+pub const JOB_OOM_KILLS: &str = "orch_job_oom_kills_total";
 /// Open connections of a replica, by destination.
 pub const CONNECTIONS: &str = "orch_connections";
 /// Connections of a replica in state `SYN_SENT`.
@@ -221,6 +225,8 @@ pub const MEASURED: &[(&str, &str)] = &[
     (ALLOCATION, "1 for each allocation that has not ended, with its node, version and state"),
     (CONNECTIONS, "Open connections, by the service or address to which they lead"),
     (FAILED, "Connections that were refused or given up"),
+    (JOB_OOM_KILLS, "Kills for memory, over all placements of the job"),
+    (JOB_RESTARTS, "Restarts, and reschedules after a failure, over all placements of the job"),
     (RESERVED_CPU, "Cores that the job has reserved, on average over 15 seconds"),
     (RESERVED_GPUS, "GPUs that the job has reserved, on average over 15 seconds"),
     (RESERVED_MEMORY, "Memory that the job has reserved, on average over 15 seconds"),

@@ -36,8 +36,8 @@ use crate::rpc::v1;
 use crate::rpc::v1::history_client::HistoryClient;
 use crate::rpc::v1::history_server::HistoryServer;
 use crate::series::names::{
-    ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA, RESERVED_CPU, RESERVED_GPUS,
-    RESERVED_MEMORY,
+    ALLOCATION, INSTANCE, JOB, JOB_OOM_KILLS, JOB_RESTARTS, NAME, NODE, PROJECT, REPLICA,
+    RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY,
 };
 use crate::series::{
     GRID_MS, QueryBudget, QueryMemory, SampleBatch, SampleGroup, SeriesError, SeriesSelection,
@@ -124,8 +124,7 @@ impl MetricsStore {
             let (store, clock) = (store.clone(), consensus.env().clock.clone());
             let time = consensus.state_time();
             let kept = tokio::task::spawn_blocking(move || {
-                for batch in
-                    info_series(&state, at).into_iter().chain(reservation_series(&state, at, time))
+                for batch in info_series(&state, at).into_iter().chain(job_series(&state, at, time))
                 {
                     let now = i64::try_from(clock.now().0).unwrap_or_default();
                     let packed = batch.pack().map_err(|error| error.to_string());
@@ -309,10 +308,17 @@ fn info_series(state: &State, at: i64) -> Vec<SampleBatch> {
 }
 
 /// The average reservation of each job since the last point of the grid, up to the cluster time
-/// `now`. So shorter runs count too.
-fn reservation_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
+/// `now`, so that shorter runs count too; and its failures.
+fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
     let from = now - Millis(GRID_MS.unsigned_abs());
     let mut jobs: BTreeMap<&JobId, [f64; 3]> = BTreeMap::new();
+    // The counters continue while a replica waits to be rescheduled.
+    jobs.extend(
+        state
+            .jobs()
+            .filter(|(_, job)| job.ongoing_incident(now).is_some())
+            .map(|(id, _)| (id, [0.0; 3])),
+    );
     for alloc in state.allocs() {
         let end = if alloc.ended() { alloc.changed_at } else { now };
         let part = end.since(alloc.created_at.max(from)).0 as f64 / GRID_MS as f64;
@@ -328,6 +334,9 @@ fn reservation_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch
             SampleGroup::new([(PROJECT, id.project.to_string()), (JOB, id.name.to_string())]);
         let each = [RESERVED_CPU, RESERVED_MEMORY, RESERVED_GPUS].into_iter().zip(sums);
         each.filter(|(_, sum)| **sum > 0.0).for_each(|(name, sum)| group.add(name, *sum));
+        let failures = state.job(id).and_then(|job| job.failures.as_ref());
+        group.add(JOB_RESTARTS, failures.map_or(0, |all| all.restarts) as f64);
+        group.add(JOB_OOM_KILLS, failures.map_or(0, |all| all.oom_kills) as f64);
         group
     };
     let jobs: Vec<_> = jobs.into_iter().collect();

@@ -152,7 +152,7 @@ impl EventLoop {
                     groups: groups.unwrap_or_default(),
                     started_at: task.started_at(),
                     restarts: task.restarts(),
-                    oom_kills: 0,
+                    oom_kills: task.oom_kills(),
                     metrics,
                 });
             }
