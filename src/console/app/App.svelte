@@ -1,14 +1,17 @@
 <!-- The frame of all pages: menu, connection, log-in, dialogs. -->
 <script lang="ts">
+  import { tick } from 'svelte';
   import { talk } from './lib/ask.svelte';
   import { connection } from './lib/live.svelte';
   import { follow, kept, place } from './lib/place.svelte';
   import { session } from './lib/session.svelte';
   import { theme } from './lib/theme.svelte';
-  import { projectPath } from './lib/words';
+  import { localTimes } from './lib/words';
   import { find, pages } from './pages';
   import Dialog from './parts/Dialog.svelte';
+  import Icon from './parts/Icon.svelte';
   import Login from './parts/Login.svelte';
+  import Menu from './parts/Menu.svelte';
   import Palette from './parts/Palette.svelte';
   import Switcher from './parts/Switcher.svelte';
 
@@ -18,22 +21,23 @@
   theme.apply();
   void session.start();
 
-  const menu = $derived(pages());
-  const found = $derived(find(place.path, menu));
-  /** The page of the chosen project is below the list of projects. */
-  const links = $derived(
-    menu.flatMap(({ title, path }) => {
-      const link = title ? [{ title, path, below: false }] : [];
-      if (path !== '/ui/projects' || !session.project) return link;
-      return [...link, { title: session.project, path: projectPath(session.project), below: true }];
-    }),
-  );
-  const chosen = $derived(
-    links.findLast(({ path }) => (place.path + '/').startsWith(path + '/'))?.path ?? '/',
-  );
+  const found = $derived(find(place.path, pages()));
+  const page = $derived(found?.[0]);
+  const view = $derived(page?.view());
   const title = $derived(
     place.path.split('/').slice(2).map(decodeURI).reverse().join(' · ') || 'Overview',
   );
+
+  // A page that had to be loaded has missed the focus that navigation gives to its heading.
+  $effect(() => {
+    const heading = () => document.querySelector<HTMLElement>('main h1');
+    if (view instanceof Promise) {
+      view.then(tick).then(
+        () => heading()?.focus({ preventScroll: true }),
+        () => undefined,
+      );
+    }
+  });
 
   function key(event: KeyboardEvent): void {
     if (event.key.toLowerCase() === 'k' && (event.ctrlKey || event.metaKey)) {
@@ -52,8 +56,12 @@
 {:else if session.who}
   <a class="skip" href="#page">To the page</a>
   <header>
-    <button class="plain menu" aria-expanded={open} onclick={() => (open = !open)}>☰ Menu</button>
-    <a class="name" href={kept('/')}>orch</a>
+    <button class="plain menu" aria-expanded={open} onclick={() => (open = !open)}>
+      <Icon name="menu" /><span class="hidden">Menu</span>
+    </button>
+    <a class="name" href={kept('/')}>
+      <img src="/ui/icon.svg" alt="" width="22" height="22" />orch
+    </a>
     {#if session.may('read:project')}
       <button class="project" aria-haspopup="dialog" onclick={() => (switching = true)}>
         <span class="quiet" class:hidden={!session.project}>Project:</span>
@@ -62,16 +70,19 @@
       </button>
     {/if}
     <button class="search" onclick={() => (searching = true)}>
-      <span>Go to…</span><kbd>Ctrl K</kbd>
+      <Icon name="search" /><span class="label">Go to…</span><kbd>Ctrl K</kbd>
     </button>
     <span class="space"></span>
+    <a class="button manual" href={kept('/ui/manual')}>
+      <Icon name="manual" /> <span class="label">Manual</span>
+    </a>
     <button
       class="plain"
       onclick={() => theme.next()}
       title="Colours: {theme.theme}"
       aria-label="Colours: {theme.theme}"
     >
-      {{ system: '◐', light: '☀', dark: '☾' }[theme.theme]}
+      <Icon name={theme.theme} />
     </button>
     {#if session.who.secure}
       {#if session.who.name === 'everybody'}
@@ -83,18 +94,7 @@
     {/if}
   </header>
   <div class="frame">
-    <nav class:open aria-label="Pages">
-      {#each links as page (page.path)}
-        <a
-          href={kept(page.path)}
-          class:below={page.below}
-          aria-current={page.path === chosen ? 'page' : undefined}
-          onclick={() => (open = false)}
-        >
-          {page.title}
-        </a>
-      {/each}
-    </nav>
+    <Menu bind:open />
     <main id="page" tabindex="-1">
       {#if connection.lost}
         <p class="lost" role="status">
@@ -102,9 +102,15 @@
         </p>
       {/if}
       {#if found}
-        {@const Found = found[0].component}
         {#key `${place.path} ${found[0].scoped && session.project}`}
-          <Found {...found[1]} />
+          {#await view then Found}
+            <Found {...found[1]} />
+          {:catch}
+            <div class="callout bad row apart" role="alert">
+              <p>This page could not be loaded: the server is unreachable, or was upgraded.</p>
+              <button onclick={() => location.reload()}>Reload</button>
+            </div>
+          {/await}
         {/key}
       {:else}
         <h1 tabindex="-1">There is no such page</h1>
@@ -118,7 +124,7 @@
 {:else if session.problem}
   <p class="lost" role="status">▲ {session.problem}</p>
 {/if}
-<p class="said" class:seen={talk.said} role="status" aria-live="polite">{talk.said}</p>
+<p class="said" class:seen={talk.said} role="status" aria-live="polite">{localTimes(talk.said)}</p>
 
 <style>
   header {
@@ -128,7 +134,8 @@
     display: flex;
     align-items: center;
     gap: 10px;
-    padding: 8px 16px;
+    height: 49px;
+    padding: 0 16px;
     background: var(--card);
     border-bottom: 1px solid var(--line);
   }
@@ -136,7 +143,11 @@
     font-weight: 700;
     font-size: 17px;
     color: var(--text);
-    width: 150px;
+    display: flex;
+    flex: none;
+    align-items: center;
+    gap: 8px;
+    width: 186px;
   }
   .project {
     display: flex;
@@ -145,20 +156,24 @@
     min-width: 0;
     max-width: 280px;
   }
-  .project strong,
-  .below {
+  .project strong {
     overflow: hidden;
     text-overflow: ellipsis;
     white-space: nowrap;
   }
   .search {
     display: flex;
-    gap: 40px;
+    gap: 8px;
+    background: var(--page);
     align-items: center;
     color: var(--quiet);
   }
   kbd {
+    margin-left: min(8vw, 120px);
     font: 11px var(--mono);
+  }
+  .manual {
+    border-color: transparent;
   }
   .space {
     flex: 1;
@@ -185,37 +200,10 @@
   }
   .frame {
     display: grid;
-    grid-template-columns: 166px minmax(0, 1fr);
-    max-width: 1600px;
-  }
-  nav {
-    position: sticky;
-    top: 49px;
-    align-self: start;
-    display: flex;
-    flex-direction: column;
-    gap: 2px;
-    padding: 16px 8px;
-  }
-  nav a {
-    color: var(--text);
-    padding: 6px 10px;
-    border-radius: 6px;
-  }
-  nav a.below {
-    padding-left: 24px;
-  }
-  nav a:hover {
-    background: var(--raised);
-    text-decoration: none;
-  }
-  nav a[aria-current] {
-    background: var(--raised);
-    font-weight: 600;
-    box-shadow: inset 3px 0 var(--button);
+    grid-template-columns: 188px minmax(0, 1fr);
   }
   main {
-    padding: 20px 24px 60px 12px;
+    padding: 20px 24px 40px;
     min-width: 0;
   }
   main:focus,
@@ -246,8 +234,12 @@
   }
   @media (max-width: 760px) {
     header {
-      gap: 6px;
-      padding: 8px;
+      gap: 4px;
+      padding: 0 8px;
+    }
+    header button,
+    .manual {
+      padding-inline: 8px;
     }
     .menu {
       display: block;
@@ -257,25 +249,13 @@
     kbd {
       display: none;
     }
+    .label,
     .project span:first-child {
       position: absolute;
       clip-path: inset(50%);
     }
     .frame {
       display: block;
-    }
-    nav {
-      display: none;
-      position: static;
-      border-bottom: 1px solid var(--line);
-      background: var(--card);
-      padding: 8px;
-    }
-    nav.open {
-      display: flex;
-    }
-    nav a {
-      padding: 10px;
     }
     main {
       padding: 14px 12px 60px;

@@ -1,78 +1,197 @@
 import type { Component } from 'svelte';
+import { address } from './lib/api';
+import { place } from './lib/place.svelte';
 import { session } from './lib/session.svelte';
-import Audit from './pages/Audit.svelte';
-import Events from './pages/Events.svelte';
-import Job from './pages/Job.svelte';
 import Jobs from './pages/Jobs.svelte';
-import Manual from './pages/Manual.svelte';
 import Map from './pages/Map.svelte';
-import Node from './pages/Node.svelte';
-import Nodes from './pages/Nodes.svelte';
 import Overview from './pages/Overview.svelte';
-import Project from './pages/Project.svelte';
-import Projects from './pages/Projects.svelte';
-import Proxies from './pages/Proxies.svelte';
-import Run from './pages/Run.svelte';
-import RunStatus from './pages/RunStatus.svelte';
-import Runs from './pages/Runs.svelte';
-import Terminal from './pages/Terminal.svelte';
-import Variables from './pages/Variables.svelte';
-import ZooKeeper from './pages/ZooKeeper.svelte';
+import type { IconName } from './parts/Icon.svelte';
+
+type View = Component<Record<string, string>>;
 
 export interface Page {
-  /** In the menu; others have none. */
+  /** For the menu and Ctrl-K; others have none. */
   title?: string;
+  icon?: IconName;
   /** Names that begin with a colon stand for a part of the path. */
   path: string;
-  needs?: string;
+  /** Any one of these permissions. */
+  needs?: string[];
   /** Whether it shows the chosen project alone: it is opened again for another one. */
   scoped?: boolean;
-  component: Component<Record<string, string>>;
+  view: () => View | Promise<View>;
 }
 
-const PAGES = [
-  { title: 'Overview', path: '/', scoped: true, component: Overview },
-  { title: 'Jobs', path: '/ui/jobs', scoped: true, component: Jobs },
-  { title: 'Runs', path: '/ui/runs', scoped: true, component: Runs },
-  { title: 'Map', path: '/ui/map', scoped: true, component: Map },
+/** A page that is not part of the first load. Once loaded, it shows without a blank frame. */
+function lazy(load: () => Promise<{ default: unknown }>): Page['view'] {
+  let view: View | undefined;
+  return () => view ?? load().then((module) => (view = module.default as View));
+}
+
+const job = lazy(() => import('./pages/Job.svelte'));
+const manual = lazy(() => import('./pages/Manual.svelte'));
+const runStatus = lazy(() => import('./pages/RunStatus.svelte'));
+
+const MENU = {
+  Monitor: [
+    { title: 'Overview', icon: 'overview', path: '/', scoped: true, view: () => Overview },
+    { title: 'Map', icon: 'map', path: '/ui/map', scoped: true, view: () => Map },
+    {
+      title: 'Logs',
+      icon: 'logs',
+      path: '/ui/logs',
+      needs: ['logs:job'],
+      scoped: true,
+      view: lazy(() => import('./pages/Logs.svelte')),
+    },
+    {
+      title: 'Metrics',
+      icon: 'metrics',
+      path: '/ui/metrics',
+      needs: ['read:metrics'],
+      view: lazy(() => import('./pages/Query.svelte')),
+    },
+    {
+      title: 'Events',
+      icon: 'events',
+      path: '/ui/events',
+      scoped: true,
+      view: lazy(() => import('./pages/Events.svelte')),
+    },
+  ],
+  Workloads: [
+    { title: 'Jobs', icon: 'jobs', path: '/ui/jobs', scoped: true, view: () => Jobs },
+    {
+      title: 'Runs',
+      icon: 'runs',
+      path: '/ui/runs',
+      scoped: true,
+      view: lazy(() => import('./pages/Runs.svelte')),
+    },
+    {
+      title: 'Projects',
+      icon: 'projects',
+      path: '/ui/projects',
+      needs: ['read:project'],
+      scoped: true,
+      view: lazy(() => import('./pages/Projects.svelte')),
+    },
+  ],
+  Data: [
+    {
+      title: 'Variables',
+      icon: 'variables',
+      path: '/ui/variables',
+      needs: ['read:variable'],
+      scoped: true,
+      view: lazy(() => import('./pages/Variables.svelte')),
+    },
+    {
+      title: 'Secrets',
+      icon: 'secrets',
+      path: '/ui/secrets',
+      needs: ['read:secret'],
+      scoped: true,
+      view: lazy(() => import('./pages/Secrets.svelte')),
+    },
+    {
+      title: 'Volumes',
+      icon: 'volumes',
+      path: '/ui/volumes',
+      needs: ['read:job'],
+      scoped: true,
+      view: lazy(() => import('./pages/Volumes.svelte')),
+    },
+    {
+      title: 'ZooKeeper',
+      icon: 'tree',
+      path: '/ui/zookeeper',
+      needs: ['read:znode'],
+      view: lazy(() => import('./pages/ZooKeeper.svelte')),
+    },
+  ],
+  Cluster: [
+    {
+      title: 'Nodes',
+      icon: 'nodes',
+      path: '/ui/nodes',
+      needs: ['read:node'],
+      view: lazy(() => import('./pages/Nodes.svelte')),
+    },
+    {
+      title: 'Servers',
+      icon: 'servers',
+      path: '/ui/servers',
+      needs: ['read:server'],
+      view: lazy(() => import('./pages/Servers.svelte')),
+    },
+    {
+      title: 'Proxies',
+      icon: 'proxies',
+      path: '/ui/proxies',
+      scoped: true,
+      view: lazy(() => import('./pages/Proxies.svelte')),
+    },
+    {
+      title: 'Tokens and roles',
+      icon: 'key',
+      path: '/ui/access',
+      needs: ['read:token', 'read:role'],
+      scoped: true,
+      view: lazy(() => import('./pages/Access.svelte')),
+    },
+    {
+      title: 'Audit',
+      icon: 'audit',
+      path: '/ui/audit',
+      needs: ['read:audit'],
+      view: lazy(() => import('./pages/Audit.svelte')),
+    },
+  ],
+} as Record<string, Page[]>;
+
+const OTHERS = [
+  { title: 'Manual', path: '/ui/manual', view: manual },
+  { path: '/ui', scoped: true, view: () => Overview },
+  { path: '/ui/manual/:page', view: manual },
+  { path: '/ui/run', needs: ['write:job'], view: lazy(() => import('./pages/Run.svelte')) },
+  { path: '/ui/jobs/:project/:job', view: job },
+  { path: '/ui/jobs/:project/:job/:tab', view: job },
+  { path: '/ui/runs/:project/:run', view: runStatus },
+  { path: '/ui/runs/:project/:run/:tab', view: runStatus },
   {
-    title: 'Projects',
-    path: '/ui/projects',
-    needs: 'read:project',
-    scoped: true,
-    component: Projects,
+    path: '/ui/projects/:name',
+    needs: ['read:project'],
+    view: lazy(() => import('./pages/Project.svelte')),
   },
-  { title: 'Nodes', path: '/ui/nodes', needs: 'read:node', component: Nodes },
-  { title: 'Proxies', path: '/ui/proxies', scoped: true, component: Proxies },
-  { title: 'Events', path: '/ui/events', scoped: true, component: Events },
+  { path: '/ui/nodes/:name', view: lazy(() => import('./pages/Node.svelte')) },
   {
-    title: 'Variables',
-    path: '/ui/variables',
-    needs: 'read:variable',
-    scoped: true,
-    component: Variables,
+    path: '/ui/terminal/:id',
+    needs: ['exec:job'],
+    view: lazy(() => import('./pages/Terminal.svelte')),
   },
-  { title: 'ZooKeeper', path: '/ui/zookeeper', needs: 'read:znode', component: ZooKeeper },
-  { title: 'Audit', path: '/ui/audit', needs: 'read:audit', component: Audit },
-  { title: 'Manual', path: '/ui/manual', component: Manual },
-  { path: '/ui', scoped: true, component: Overview },
-  { path: '/ui/manual/:page', component: Manual },
-  { path: '/ui/run', needs: 'write:job', component: Run },
-  { path: '/ui/jobs/:project/:job', component: Job },
-  { path: '/ui/jobs/:project/:job/:tab', component: Job },
-  { path: '/ui/runs/:project/:run', component: RunStatus },
-  { path: '/ui/runs/:project/:run/:tab', component: RunStatus },
-  { path: '/ui/projects/:name', needs: 'read:project', component: Project },
-  { path: '/ui/nodes/:name', component: Node },
-  { path: '/ui/terminal/:id', needs: 'exec:job', component: Terminal },
 ] as Page[];
+
+function isAllowed({ needs }: Page): boolean {
+  if (needs?.includes('read:audit') && !session.who?.secure) return false;
+  return needs?.some((permission) => session.may(permission)) ?? true;
+}
 
 /** Those that the user may see. */
 export function pages(): Page[] {
-  return PAGES.filter(({ needs }) => {
-    const unchecked = needs === 'read:audit' && !session.who?.secure;
-    return !unchecked && (!needs || session.may(needs));
-  });
+  return [...Object.values(MENU).flat(), ...OTHERS].filter(isAllowed);
+}
+
+/** The groups of the menu that have pages for the user. */
+export function menu(): [string, Page[]][] {
+  return Object.entries(MENU)
+    .map(([group, pages]): [string, Page[]] => [group, pages.filter(isAllowed)])
+    .filter(([, pages]) => pages.length > 0);
+}
+
+/** A path with the time range of the current page. */
+export function withRange(path: string): string {
+  return address(path, { from: place.query.get('from') ?? '', to: place.query.get('to') ?? '' });
 }
 
 /** The page of a path, with the parts of it that have names. */

@@ -30,6 +30,23 @@ async function agree(page, name, command) {
   await dialog.waitFor({ state: 'detached' });
 }
 
+/** Follows a link of the menu. */
+async function open(page, name) {
+  await page.getByRole('navigation', { name: 'Pages' }).getByText(name, { exact: true }).click();
+  await heading(page, name).waitFor();
+}
+
+/** Presses a button, fills in its dialog, and confirms it. */
+async function submit(page, name, fields, command, confirm) {
+  await button(page, name).click();
+  const dialog = page.getByRole('dialog');
+  for (const [name, value] of Object.entries(fields)) {
+    await dialog.getByRole('textbox', { name, exact: true }).fill(value);
+  }
+  await dialog.getByText(command, { exact: true }).waitFor();
+  await button(dialog, confirm).click();
+}
+
 async function write(page, text) {
   const editor = page.getByRole('textbox', { name: 'Job file' });
   await editor.click();
@@ -60,7 +77,7 @@ async function first_job(page) {
   await page.getByText('web is running: 2 of 2 replicas ready').waitFor();
   await accessible(page);
 
-  await page.getByRole('link', { name: 'Logs', exact: true }).click();
+  await page.getByRole('main').getByRole('link', { name: 'Logs', exact: true }).click();
   const log = page.getByRole('log');
   await log.getByText('version one').nth(1).waitFor();
   await agree(page, 'Restart', 'orch restart web');
@@ -92,7 +109,7 @@ async function every_page(page) {
   const pages = ['/', '/ui/jobs', '/ui/map', '/ui/map?show=table', '/ui/nodes', '/ui/nodes/n1'];
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
   pages.push('/ui/projects', '/ui/projects/default?project=default');
-  pages.push('/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
+  pages.push('/ui/servers', '/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),
   );
@@ -132,6 +149,7 @@ async function workflow(page) {
   // The page shows what waits for somebody; its tests have a cell for each system.
   const step = (name) => page.getByRole('region', { name: `Step ${name}` });
   await step('approve').getByText('waits for approval').waitFor();
+  assert.doesNotMatch(await page.getByRole('main').innerText(), /\d UTC|\dZ/);
   await accessible(page);
   const steps = page.getByRole('list', { name: 'Steps' });
   await steps.getByRole('link', { name: /^test / }).click();
@@ -197,7 +215,7 @@ async function projects(page) {
   await at('/ui/jobs/shop/web/versions?project=shop');
   await menu('shop').click();
   await page.getByText('The web shop').waitFor();
-  await page.getByRole('row', { name: /^CPU \S+ 0\.2 0\.1 0\.1 0\.25/ }).waitFor();
+  await page.getByRole('row', { name: /^CPU \S+ 200m 100m 100m 250m/ }).waitFor();
   const waiting = page.getByRole('region', { name: 'Waiting' });
   await waiting.getByText(/quota/).waitFor();
   await accessible(page);
@@ -219,8 +237,16 @@ async function projects(page) {
   await button(page, 'Waiting').click();
   const first = page.getByRole('row').nth(1);
   await first
-    .and(page.getByRole('row', { name: /^shop active .* 0\.1 \/ 0\.25 .* 2 1$/ }))
+    .and(page.getByRole('row', { name: /^shop active .* 100m \/ 250m .* 2 1$/ }))
     .waitFor();
+  // Figures end where their headings do.
+  const right = async (text) => {
+    const { x, width } = await text.boundingBox();
+    return x + width;
+  };
+  const offset =
+    (await right(button(page, 'CPU'))) - (await right(first.getByText('200m', { exact: true })));
+  assert.ok(Math.abs(offset) < 12, `${offset} pixels`);
   await accessible(page);
 }
 
@@ -263,6 +289,7 @@ async function updates(page) {
   await page.getByRole('link', { name: 'Versions' }).click();
   await page.getByRole('link', { name: 'Version 2' }).click();
   await page.locator('.cm-changedLine').first().waitFor();
+  assert.equal(await page.getByRole('combobox', { name: 'Compare version' }).inputValue(), '1');
   await accessible(page);
 }
 
@@ -337,7 +364,10 @@ async function login(page, settings) {
   await heading(page, 'Jobs').waitFor();
   // A viewer has no button that would be refused.
   assert.equal(await page.getByRole('link', { name: 'Run a job' }).count(), 0);
-  assert.equal(await page.getByRole('link', { name: 'Audit' }).count(), 0);
+  assert.equal(await page.getByRole('link', { name: /Audit|Secrets|Tokens/ }).count(), 0);
+  await open(page, 'Servers');
+  await page.getByText('Saving one needs read:snapshot').waitFor();
+  assert.equal(await button(page, 'Add a server').count(), 0);
   await page.goto('/');
   await heading(page, 'Nothing runs here yet').waitFor();
   const [cookie] = await page.context().cookies();
@@ -374,6 +404,142 @@ async function issuer(page) {
   await button(page, 'Log in with sso').waitFor();
 }
 
+/** An administrator of a cluster with tokens and one server. */
+async function administration(page, settings) {
+  await page.emulateMedia({ colorScheme: 'dark' });
+  await page.goto('/ui/secrets?from=2026-01-01T02:40:00Z&to=2026-01-01T02:50:00Z');
+  await page.getByRole('textbox', { name: 'API token' }).fill(settings.ORCH_CONSOLE_TOKEN);
+  await button(page, 'Log in').click();
+  for (const part of [secrets, access, servers, volumes, audit]) await part(page);
+  // The menu has kept the time range.
+  assert.match(page.url(), /from=2026.*to=2026/);
+  await versions(page, settings.ORCH_CONSOLE_TOKEN);
+}
+
+async function secrets(page) {
+  await page.getByText('No secrets yet').waitFor();
+  const put = 'orch secret put db FILE --project default';
+  await submit(page, 'New secret', { Name: 'db', Value: 'first-value' }, put, 'Save');
+  await submit(page, 'Update db', { Value: 'second-value' }, put, 'Save');
+  await page.getByRole('row', { name: /^db unused 2 / }).waitFor();
+  await submit(page, 'Remove db', {}, 'orch secret rm db --project default', 'Remove');
+  await page.getByText('No secrets yet').waitFor();
+}
+
+async function access(page) {
+  await open(page, 'Tokens and roles');
+  await submit(
+    page,
+    'New token',
+    { Name: 'ci' },
+    'orch token create ci --role viewer --ttl 90d',
+    'Create',
+  );
+  await page
+    .getByRole('dialog')
+    .getByText(/^orch_/)
+    .waitFor();
+  await button(page, 'Done').click();
+  await submit(
+    page,
+    'New role',
+    { Name: 'web', Rules: 'write:job:web-*' },
+    "orch role put web 'write:job:web-*'",
+    'Save',
+  );
+  await submit(
+    page,
+    'Bind role web',
+    { Subject: 'token:ci' },
+    'orch role bind web token:ci',
+    'Bind',
+  );
+  await page.getByRole('row', { name: /^ci viewer, web / }).waitFor();
+  await accessible(page);
+  await submit(
+    page,
+    'Unbind role web from token:ci',
+    {},
+    'orch role unbind web token:ci',
+    'Unbind',
+  );
+  await submit(page, 'Remove role web', {}, 'orch role rm web', 'Remove');
+  await submit(page, 'Revoke ci', {}, 'orch token revoke ci', 'Revoke');
+  await button(page, 'Revoke ci').waitFor({ state: 'detached' });
+}
+
+async function servers(page) {
+  const items = [{ at: new Date(), controller: 'acme', server: 's1', message: 'timed out' }];
+  await page.route('**/v1/controllers/errors', (route) => route.fulfill({ json: { items } }));
+  await open(page, 'Servers');
+  await page.getByRole('row', { name: /^s1 leader/ }).waitFor();
+  await page.getByText(/acme\s+on s1 failed \w+ ago:\s+timed out/).waitFor();
+  // The only server can't be removed.
+  assert.equal(await button(page, 'Remove s1').count(), 0);
+  const [download] = await Promise.all([
+    page.waitForEvent('download'),
+    submit(page, 'Download a snapshot', {}, /^orch snapshot save orch-/, 'Download'),
+  ]);
+  assert.ok(readFileSync(await download.path()).length > 0);
+  await submit(page, 'Add a server', {}, /^orch token join --role server/, 'Create join token');
+  await page.getByText(/^orch server --join \S+ --token orchjoin/).waitFor();
+  await button(page, 'Done').click();
+}
+
+/** Volumes need an engine: only the empty list is the server's own answer. */
+async function volumes(page) {
+  const answer = (path, reply) => page.route(path, (route) => route.fulfill(reply), { times: 1 });
+  await answer(/v1\/volumes\?/, { status: 503, json: { detail: 'no leader' } });
+  await open(page, 'Volumes');
+  await page.getByRole('alert').getByText('no leader').waitFor();
+  const old = { name: 'old', node: 'n1', project: 'shop', in_use: false, used_by: [] };
+  const items = [old, { ...old, name: 'data', in_use: true, used_by: ['shop/db'] }];
+  const unanswered = [{ node: 'n2', reason: 'node n2 is lost', has_data: true }];
+  await answer(/v1\/volumes\?/, { json: { items, unanswered } });
+  await button(page, 'Try again').click();
+  await page.getByText('Volumes on n2 are missing').waitFor();
+  assert.equal(await page.getByText('shop/db').getAttribute('href'), '/ui/jobs/shop/db');
+  assert.equal(await button(page, 'Remove data on n1').count(), 0);
+  await answer(/v1\/volumes\/old\?project=shop&node=n1$/, { status: 204 });
+  await submit(
+    page,
+    'Remove old on n1',
+    {},
+    'orch volume rm old --project shop --node n1',
+    'Remove',
+  );
+  await page.getByText('No volumes found').waitFor();
+}
+
+async function audit(page) {
+  await open(page, 'Audit');
+  await page.getByText('DELETE /v1/tokens/ci').waitFor();
+  assert.equal(await page.getByText('GET /v1/secrets').count(), 0);
+  await page.getByRole('combobox', { name: 'Show' }).selectOption('all');
+  await page.getByText('GET /v1/secrets').first().waitFor();
+  // No value was read.
+  assert.equal(await page.getByText('GET /v1/secrets/').count(), 0);
+}
+
+/** Folded lines are dark in the dark theme, and a button has its whole verb. */
+async function versions(page, token) {
+  const environment = Object.fromEntries([...'ABCDEFGHIJKL'].map((name) => [name, 'same']));
+  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
+  for (const seconds of ['100', '200']) {
+    const body = JSON.stringify({ job: 'long', command: ['sleep', seconds], environment });
+    const post = async (request) => (await fetch('/v1/jobs', request)).ok;
+    assert.ok(await page.evaluate(post, { method: 'POST', headers, body }));
+  }
+  await page.goto('/ui/jobs/default/long/versions');
+  const folded = page.locator('.cm-collapsedLines').first();
+  assert.match(
+    await folded.evaluate((bar) => getComputedStyle(bar).background),
+    /^rgb\(\d\d, \d\d, \d\d\) none/,
+  );
+  await submit(page, 'Roll back to it', {}, 'orch rollback long --to 1', 'Roll back');
+  await page.getByText('long rolls back as version 3').waitFor();
+}
+
 export const scenarios = {
   first_job,
   every_page,
@@ -386,4 +552,5 @@ export const scenarios = {
   migration,
   login,
   issuer,
+  administration,
 };

@@ -16,6 +16,19 @@ const LOOK = EditorView.theme({
   '&.cm-focused .cm-selectionBackground, .cm-selectionBackground': {
     backgroundColor: 'color-mix(in srgb, var(--busy) 30%, transparent) !important',
   },
+  // The library's own colours for these are light in both themes.
+  '&.cm-editor .cm-collapsedLines, .cm-foldPlaceholder, .cm-panels': {
+    background: 'var(--raised)',
+    color: 'var(--quiet)',
+    borderColor: 'var(--line)',
+  },
+  // Many fonts lack the sign that it puts there.
+  '.cm-collapsedLines:before, .cm-collapsedLines:after': { display: 'none' },
+  '.cm-button, .cm-textfield': {
+    background: 'var(--card)',
+    color: 'var(--text)',
+    borderColor: 'var(--line)',
+  },
   '.cm-tooltip': { backgroundColor: 'var(--card)', color: 'var(--text)' },
   // The colours of the library's style have too little contrast on a dark page.
   '.ͼm, .ͼl, .ͼi, .ͼe, .ͼd, .ͼc, .ͼb, .ͼ5, .ͼ7': { color: 'var(--link)' },

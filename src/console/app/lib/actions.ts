@@ -18,6 +18,7 @@ export function scale(of: Job, replicas: number): Action {
   const name = jobName(of);
   return {
     title: `Scale ${name}`,
+    confirm: 'Scale',
     needs: 'control:job',
     fields: [{ name: 'replicas', label: 'Replicas', value: String(replicas), kind: 'number' }],
     command: ({ replicas }) => `orch scale ${name}=${replicas}`,
@@ -32,6 +33,7 @@ export function restart(of: Job): Action {
   const name = jobName(of);
   return {
     title: `Restart ${name}`,
+    confirm: 'Restart',
     text: 'Replaces all replicas, a few at a time. A stopped job is started again.',
     needs: 'control:job',
     command: () => `orch restart ${name}`,
@@ -44,6 +46,7 @@ export function rollback(of: Job, version?: number): Action {
   const to = version === undefined ? 'the last healthy version' : `version ${version}`;
   return {
     title: `Roll back ${name}`,
+    confirm: 'Roll back',
     text: `Replaces all replicas with ${to}.`,
     needs: 'control:job',
     command: () => `orch rollback ${name}${version === undefined ? '' : ` --to ${version}`}`,
@@ -58,6 +61,7 @@ export function stop(of: Job): Action {
   const name = jobName(of);
   return {
     title: `Stop ${name}`,
+    confirm: 'Stop',
     text: 'Stops all replicas. A stopped job can be started again, unless it is deleted.',
     needs: 'write:job',
     danger: true,
@@ -89,6 +93,7 @@ export function deploy(deployment: Schemas['DeploymentRow'], verb: Verb): Action
   const name = jobName(deployment);
   return {
     title: `${title} version ${deployment.version} of ${name}`,
+    confirm: title,
     text,
     needs: 'control:job',
     danger: verb === 'abort',
@@ -103,6 +108,7 @@ export function deploy(deployment: Schemas['DeploymentRow'], verb: Verb): Action
 export function startProject(name: string): Action {
   return {
     title: `Start ${name}`,
+    confirm: 'Start',
     text: 'Makes the project active: its replicas are placed.',
     needs: 'write:project',
     command: () => `orch project start ${name}`,
@@ -116,6 +122,7 @@ export function startProject(name: string): Action {
 export function pauseProject(name: string): Action {
   return {
     title: `Pause ${name}`,
+    confirm: 'Pause',
     text: 'Nothing new is placed until the project is started again.',
     needs: 'write:project',
     fields: [{ name: 'stop', label: 'Also stop what runs', value: '', kind: 'check' }],
@@ -131,6 +138,7 @@ export function pauseProject(name: string): Action {
 export function drain(node: string): Action {
   return {
     title: `Drain ${node}`,
+    confirm: 'Drain',
     text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it.',
     needs: 'write:node',
     fields: [
@@ -149,6 +157,7 @@ export function drain(node: string): Action {
 export function eligible(node: string, on: boolean): Action {
   return {
     title: on ? `Use ${node}` : `Keep new work from ${node}`,
+    confirm: on ? 'Use again' : 'Stop new work',
     text: on
       ? 'Ends a drain; new replicas can be placed on the node.'
       : 'What runs there stays; nothing new is placed on the node.',
@@ -165,6 +174,7 @@ export function eligible(node: string, on: boolean): Action {
 export function removeNode(node: string): Action {
   return {
     title: `Remove ${node}`,
+    confirm: 'Remove',
     text: 'For a node that will not come back. Its replicas are placed elsewhere.',
     needs: 'write:node',
     danger: true,
@@ -179,6 +189,7 @@ export function removeNode(node: string): Action {
 export function revokeNode(node: string): Action {
   return {
     title: `Revoke ${node}`,
+    confirm: 'Revoke',
     text: "Refuses the node's certificate at once. Its replicas count as lost and are replaced.",
     needs: 'write:token',
     danger: true,
@@ -193,6 +204,7 @@ export function revokeNode(node: string): Action {
 export function rebalance(): Action {
   return {
     title: 'Rebalance',
+    confirm: 'Rebalance',
     text: 'Moves replicas for better packing or spread.',
     needs: 'write:node',
     command: () => 'orch rebalance',

@@ -4,6 +4,8 @@ import { message } from './api';
 export interface Action {
   /** For the button and the dialog: `Restart web`. */
   title: string;
+  /** The button that confirms it: `Roll back`. */
+  confirm: string;
   /** What happens then. */
   text?: string;
   /** The same for a shell. */
@@ -13,7 +15,13 @@ export interface Action {
   danger?: boolean;
   fields?: Field[];
   /** Answers what has been done. */
-  run: (values: Values) => Promise<string>;
+  run: (values: Values) => Promise<string | Credential>;
+}
+
+/** A result that the dialog shows once, to be copied. */
+export interface Credential {
+  text: string;
+  secret: string;
 }
 
 export interface Field {
@@ -21,8 +29,9 @@ export interface Field {
   label: string;
   value: string;
   /** A `number` is a count; a `value` can be any number. */
-  kind?: 'text' | 'number' | 'value' | 'check' | 'choice';
+  kind?: 'text' | 'lines' | 'number' | 'value' | 'check' | 'choice';
   hint?: string;
+  required?: boolean;
   /** Of a `choice`. */
   choices?: string[];
 }
@@ -33,6 +42,8 @@ export type Values = Record<string, string>;
 class Talk {
   asked = $state.raw<Action>();
   said = $state<string>();
+  /** Counts the actions that have succeeded; pages without a live view then read again. */
+  completed = $state(0);
   #timer?: ReturnType<typeof setTimeout>;
 
   ask(action: Action): void {

@@ -1,6 +1,6 @@
 /** Projects in addresses, and their quotas in words. */
 import type { Schemas } from './api';
-import { bytes, round } from './words';
+import { bytes, cores, round } from './words';
 
 /** The project that a path names: that of a project's page, a job or a run. */
 export function projectOf(path: string): string | undefined {
@@ -62,6 +62,7 @@ export function isOver(quota: Schemas['QuotaRow']): boolean {
 export function amount(resource: string, number: number | null | undefined): string {
   if (number === undefined || number === null) return '–';
   if (resource === 'memory' || resource === 'disk') return bytes(number);
+  if (resource === 'cpu') return cores(number);
   return round(number, 3).toLocaleString('en');
 }
 

@@ -60,6 +60,7 @@ export function start(
   const name = jobName(of);
   return {
     title: `Start ${name}`,
+    confirm: 'Start',
     needs: 'control:job',
     fields: Object.entries(wanted).map(([name, one]) => field(name, one)),
     command: (values) => `orch runs start ${name}${flags('-i', filled(wanted, values))}`,
@@ -86,6 +87,7 @@ export function answer(of: Run, step: Schemas['StepRow'], verb: keyof typeof ANS
   const wanted = Object.fromEntries(Object.entries(asked).map(([name, type]) => [name, { type }]));
   return {
     title: `${title} ${step.step} of ${name}`,
+    confirm: title,
     needs: 'control:job',
     danger: verb === 'reject',
     fields: Object.entries(wanted).map(([name, one]) => field(name, one)),
@@ -116,6 +118,7 @@ export function control(of: Schemas['RunRow'], verb: keyof typeof CONTROLS): Act
   const name = runName(of);
   return {
     title: `${title} ${name}`,
+    confirm: title,
     text,
     needs: 'control:job',
     danger: verb === 'cancel',
@@ -133,6 +136,7 @@ export function controlAll(of: { project: string; job: string }, verb: 'pause' |
   const name = jobName(of);
   return {
     title: `${title} all runs of ${name}`,
+    confirm: title,
     text:
       verb === 'pause'
         ? 'Its schedules start no runs, and no more steps start, until it is resumed.'
@@ -151,6 +155,7 @@ export function retry(of: Run, from?: string): Action {
   const name = runName(of);
   return {
     title: from ? `Retry ${name} from ${from}` : `Retry ${name}`,
+    confirm: 'Retry',
     text: from
       ? `Runs ${from} again, and all steps that need it.`
       : 'Runs the steps again that have failed, and all that need them.',

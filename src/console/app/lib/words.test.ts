@@ -1,10 +1,13 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import {
   age,
   bytes,
+  cores,
   count,
+  flags,
   jobName,
   jobPath,
+  localTimes,
   quoted,
   replicaName,
   runPath,
@@ -12,6 +15,8 @@ import {
   span,
   until,
 } from './words';
+
+vi.stubEnv('TZ', 'Europe/Berlin');
 
 test('numbers are written as by the command line', () => {
   const now = Date.parse('2026-12-01T12:00:00Z');
@@ -42,7 +47,7 @@ test('commands are read by a shell as they are meant', () => {
 });
 
 test('what has a button needs no command', () => {
-  const waits = 'waits for approval until 14:03:12 UTC, then it fails';
+  const waits = 'waits for approval';
   const message = `${waits}; orch runs approve shop/release.1 ship`;
   expect(sentence({ message, summary: waits })).toBe(waits);
   expect(sentence({ message: 'approved' })).toBe('approved');
@@ -53,4 +58,23 @@ test('names have a project unless it is the default one', () => {
   expect(replicaName({ project: 'shop', job: 'web', index: 2 })).toBe('shop/web.2');
   expect(jobPath({ project: 'shop', job: 'web' }, 'logs')).toBe('/ui/jobs/shop/web/logs');
   expect(runPath({ project: 'shop', id: 'web.2' }, 'ledger')).toBe('/ui/runs/shop/web.2/ledger');
+});
+
+test('small amounts of CPU are millicores', () => {
+  expect([0, 0.0002, 0.004, 0.25, 0.9999, 1.5].map(cores).join(' ')).toBe('0m <1m 4m 250m 1 1.5');
+});
+
+test('times in sentences are local', () => {
+  const local = (text: string) => localTimes(text, Date.parse('2026-07-01T12:00:00Z'));
+  expect(local('until 13:58:11 UTC, next at 2026-07-01T14:08:00.000Z')).toBe(
+    'until 15:58:11, next at 16:08:00',
+  );
+  expect(local('at 23:30:00 UTC on 2026-12-01')).toBe('at 2026-12-02 00:30:00');
+  for (const same of ['@daily (UTC)', '99:00:00 UTC', 'orch logs --since 2026-07-01T14:08:00Z']) {
+    expect(local(same)).toBe(same);
+  }
+});
+
+test('empty options are left out', () => {
+  expect(flags({ project: '', node: undefined, allow: 'a b' })).toBe(" --allow 'a b'");
 });

@@ -37,9 +37,16 @@ export function quoted(text: string): string {
   return /^[\w./:@%+,=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
+/** The options that have a value, each after a space: ` --project shop`. */
+export function flags(options: Record<string, string | null | undefined>): string {
+  return Object.entries(options)
+    .map(([name, value]) => (value ? ` --${name} ${quoted(value)}` : ''))
+    .join('');
+}
+
 /** What the server says of a run, without the command for what the page has a button for. */
 export function sentence(row: { message: string; summary?: string | null }): string {
-  return row.summary ?? row.message;
+  return localTimes(row.summary ?? row.message);
 }
 
 /** A value of a run: a text as it is, all else as JSON. */
@@ -53,6 +60,13 @@ export function bytes(count: number): string {
   let [size, at] = [count, 0];
   while (size >= 1024 && at < names.length - 1) [size, at] = [size / 1024, at + 1];
   return `${size < 10 && at > 0 ? round(size, 1) : Math.round(size)} ${names[at]}`;
+}
+
+/** An amount of CPU, in millicores below one core: `4m`, `250m`, `1.5`. */
+export function cores(count: number): string {
+  const milli = Math.round(count * 1000);
+  if (milli === 0) return count > 0 ? '<1m' : '0m';
+  return milli < 1000 ? `${milli}m` : round(count, 2).toLocaleString('en');
 }
 
 export function round(number: number, digits: number): number {
@@ -101,4 +115,21 @@ export function clock(at: string | number, now: number): string {
   const today = time.toDateString() === new Date(now).toDateString();
   const date = today ? '' : `${time.toLocaleDateString('sv')} `;
   return date + time.toLocaleTimeString('sv');
+}
+
+const DAY_MS = 86_400_000;
+/** RFC 3339, or a time of day in UTC with or without a date; not as the value of a command's flag. */
+const TIMES =
+  /(?<!--[\w-]+[ =])\b(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)\b(?: on (\d{4}-\d\d-\d\d))?/g;
+
+/** A sentence of the API with its times as local ones. */
+export function localTimes(sentence: string | null | undefined, now = Date.now()): string {
+  return (sentence ?? '').replace(TIMES, (text, before?: string, time?: string, after?: string) => {
+    const date = before ?? after;
+    const at = Date.parse(`${date ?? '1970-01-01'}T${time}Z`);
+    if (Number.isNaN(at)) return text;
+    if (date) return clock(at, now);
+    // The day is unknown, and stays so; the nearest one gives the offset from UTC.
+    return new Date(at + Math.round((now - at) / DAY_MS) * DAY_MS).toLocaleTimeString('sv');
+  });
 }

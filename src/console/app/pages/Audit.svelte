@@ -2,13 +2,20 @@
   import { type Schemas, lines, message } from '../lib/api';
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
-  import { clock } from '../lib/words';
+  import { clock, count, localTimes } from '../lib/words';
+  import Heading from '../parts/Heading.svelte';
   import Table from '../parts/Table.svelte';
 
   type Row = Schemas['AuditRow'] & { key: string };
   const [who, what] = $derived([place.query.get('who') ?? '', place.query.get('what') ?? '']);
   let rows = $state.raw<Row[]>();
   let problem = $state('');
+  const LIMIT = 5_000;
+  const show = $derived(place.query.get('show') === 'all' ? 'all' : '');
+  /** A GET that opens a terminal or forwards a port is answered with 101, and is no mere read. */
+  const isRead = ({ what, status }: Row) =>
+    what?.startsWith('GET ') && status && status >= 200 && status < 400;
+  const shown = $derived((rows ?? []).filter((row) => show || !isRead(row)));
 
   const details = (row: Row): string =>
     Object.entries(row.details ?? {})
@@ -19,7 +26,7 @@
 
   $effect(() => {
     const stop = new AbortController();
-    const query = { who, what, limit: 1000 };
+    const query = { who, what, limit: LIMIT };
     const read = async (): Promise<void> => {
       const all: Row[] = [];
       try {
@@ -40,10 +47,10 @@
 </script>
 
 <div class="stack">
-  <h1 tabindex="-1">Audit</h1>
-  <p class="quiet">
-    Changes and refused requests that this server has answered. Each server has its own log.
-  </p>
+  <Heading
+    title="Audit"
+    about="Requests that this server has answered. Each server has its own log."
+  />
   <div class="row">
     <input
       type="search"
@@ -59,12 +66,27 @@
       value={what}
       oninput={(event) => choose({ what: event.currentTarget.value })}
     />
+    <select
+      aria-label="Show"
+      value={show}
+      onchange={(event) => choose({ show: event.currentTarget.value })}
+    >
+      <option value="">Changes and refused requests</option><option value="all">
+        Successful reads too
+      </option>
+    </select>
+    {#if rows && rows.length > shown.length}<span class="quiet">
+        {count(rows.length - shown.length, 'read')} hidden
+      </span>{/if}
+    {#if rows?.length === LIMIT}<span class="quiet">
+        Only the newest {count(LIMIT, 'row')}; filter to find older ones.
+      </span>{/if}
   </div>
-  {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
+  {#if problem}<p class="callout bad" role="alert">{problem}</p>{/if}
   {#if rows}
     <Table
       label="Audit log"
-      {rows}
+      rows={shown}
       id={(row: Row) => row.key}
       empty="No rows."
       columns={[
@@ -74,7 +96,6 @@
         { title: 'Answer', value: (row) => row.status ?? 0, number: true },
         { title: 'From', value: (row) => row.from ?? '', wide: true },
         { title: 'Details', wide: true },
-        { title: 'Message', wide: true },
       ]}
     >
       {#snippet cells(row: Row)}
@@ -83,8 +104,9 @@
         <td title={row.what}>{row.what ?? row.kind}</td>
         <td class="number" class:bad={(row.status ?? 0) >= 400}>{row.status ?? ''}</td>
         <td class="wide">{row.from ?? ''}</td>
-        <td class="wide" title={details(row)}>{details(row)}</td>
-        <td class="wide quiet" title={row.message}>{row.message ?? ''}</td>
+        <td class="wide rest">
+          {localTimes(row.message)} <span class="quiet">{localTimes(details(row))}</span>
+        </td>
       {/snippet}
     </Table>
   {/if}

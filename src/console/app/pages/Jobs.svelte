@@ -4,7 +4,9 @@
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, bytes, jobName, jobPath, round } from '../lib/words';
+  import { age, bytes, cores, count, jobName, jobPath, localTimes } from '../lib/words';
+  import Commands from '../parts/Commands.svelte';
+  import Heading from '../parts/Heading.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
 
@@ -12,21 +14,27 @@
   const view = look('jobs', { project: session.project });
   const all = $derived(Object.values(view.data?.jobs ?? {}));
   const [text, state] = $derived([place.query.get('find') ?? '', place.query.get('state') ?? '']);
+  /** A job that runs between its crashes must not look healthy. */
+  const word = (row: Line) => (row.incident && row.state === 'running' ? 'unstable' : row.state);
   const rows = $derived(
     all.filter(
-      (row) => jobName(row).includes(text.toLowerCase()) && (!state || row.state === state),
+      (row) =>
+        jobName(row).includes(text.toLowerCase()) &&
+        (!state || [row.state, word(row)].includes(state)),
     ),
   );
-  const states = $derived(
-    [...new Set([state, ...all.map((row) => row.state)])].filter(Boolean).sort(),
+  const states = $derived([...new Set([state, ...all.map(word)])].filter(Boolean).sort());
+  const about = $derived(
+    states.map((one) => `${all.filter((row) => word(row) === one).length} ${one}`).join(' · ') ||
+      'Services, system jobs, batch jobs and workflows.',
   );
 </script>
 
 <div class="stack">
-  <div class="row apart">
-    <h1 tabindex="-1">Jobs</h1>
+  <Heading title="Jobs" {about}>
     {#if session.may('write:job')}<a class="button first" href="/ui/run">Run a job</a>{/if}
-  </div>
+  </Heading>
+  {#if view.problem}<p class="callout bad" role="alert">{view.problem}</p>{/if}
   {#if view.data}
     <div class="row">
       <input
@@ -42,7 +50,7 @@
         onchange={(event) => choose({ state: event.currentTarget.value })}
       >
         <option value="">All states</option>
-        {#each states as word (word)}<option>{word}</option>{/each}
+        {#each states as one (one)}<option>{one}</option>{/each}
       </select>
     </div>
     <Table
@@ -52,8 +60,9 @@
       empty={all.length ? 'No job fits.' : 'No jobs yet.'}
       columns={[
         { title: 'Job', value: jobName },
-        { title: 'State', value: (row) => row.state },
+        { title: 'State', value: word },
         { title: 'Ready', value: (row) => row.healthy / (row.desired || 1), number: true },
+        { title: 'Restarts', value: (row) => row.restarts ?? 0, number: true, wide: true },
         { title: 'CPU', value: (row) => row.used.cpu, number: true, wide: true },
         { title: 'Memory', value: (row) => row.used.memory, number: true, wide: true },
         { title: 'Version', value: (row) => row.version, number: true, wide: true },
@@ -63,16 +72,51 @@
     >
       {#snippet cells(row: Line)}
         <td><a href={jobPath(row)}>{jobName(row)}</a></td>
-        <td><State word={row.state} /></td>
+        <td><State word={word(row)} /></td>
         <td class="number">
           {row.type === 'workflow' ? '–' : `${row.healthy} of ${row.desired}`}
         </td>
-        <td class="number wide">{round(row.used.cpu, 2)}</td>
+        <td class="number wide" class:bad={row.incident} class:quiet={!row.restarts}>
+          {#if row.oom_kills}<small title="{count(row.oom_kills, 'kill')} for memory">
+              ({row.oom_kills} OOM)
+            </small>{/if}
+          {row.restarts ?? 0}
+        </td>
+        <td class="number wide">{cores(row.used.cpu)}</td>
         <td class="number wide">{bytes(row.used.memory)}</td>
         <td class="number wide">{row.version}</td>
         <td class="number wide">{age(now.ms, row.changed_at)} ago</td>
-        <td class="wide quiet" title={row.message}>{row.message}</td>
+        <td class="wide rest {row.incident ? 'bad' : 'quiet'}">
+          <span
+            class="message"
+            title={localTimes([row.incident, row.message].filter(Boolean).join('\n'))}
+          >
+            {localTimes(row.incident ?? row.message)}
+          </span>
+        </td>
       {/snippet}
     </Table>
+    <Commands
+      manual="jobs"
+      commands={{
+        'List jobs': 'orch status',
+        'Preview a change': 'orch plan FILE',
+        'Start or update jobs': 'orch run FILE',
+      }}
+    />
   {/if}
 </div>
+
+<style>
+  /* Two lines fit into the fixed height of a row. */
+  .message {
+    display: -webkit-box;
+    -webkit-box-orient: vertical;
+    -webkit-line-clamp: 2;
+    line-clamp: 2;
+    overflow: hidden;
+    font-size: 12.5px;
+    line-height: 16px;
+    white-space: normal;
+  }
+</style>

@@ -6,7 +6,7 @@
   import { now } from '../lib/now.svelte';
   import { RESOURCES, type Resource, amount, isOver, percent, quotaOf } from '../lib/projects';
   import { session } from '../lib/session.svelte';
-  import { age, count, jobPath } from '../lib/words';
+  import { age, count, jobPath, localTimes } from '../lib/words';
   import Hours from '../parts/Hours.svelte';
   import Meter from '../parts/Meter.svelte';
   import State from '../parts/State.svelte';
@@ -67,7 +67,7 @@
   {#if view.problem}
     <p>{view.problem}. <a href="/ui/projects?project=">All projects</a></p>
   {:else if status}
-    {#if status.message}<p class="card warn">▲ {status.message}</p>{/if}
+    {#if status.message}<p class="card warn">▲ {localTimes(status.message)}</p>{/if}
     <div class="card stack tight">
       {#if status.description}<p class="about">{status.description}</p>{/if}
       <dl class="facts">
@@ -139,7 +139,7 @@
               {age(now.ms, one.since)} ago
             </span>
           </p>
-          <p>{one.reason}</p>
+          <p>{localTimes(one.reason)}</p>
         </div>
       {:else}
         <p class="quiet">No job waits.</p>

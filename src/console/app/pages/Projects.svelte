@@ -4,7 +4,9 @@
   import { choose, place } from '../lib/place.svelte';
   import { amount, isOver, percent, quotaOf } from '../lib/projects';
   import { session } from '../lib/session.svelte';
-  import { bytes, count, projectPath, round } from '../lib/words';
+  import { bytes, count, localTimes, projectPath, round } from '../lib/words';
+  import Commands from '../parts/Commands.svelte';
+  import Heading from '../parts/Heading.svelte';
   import Meter from '../parts/Meter.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
@@ -37,25 +39,25 @@
 {#snippet measured(row: Row, resource: Measured)}
   {@const quota = quotaOf(row, resource)}
   <td class="number wide" class:bad={isOver(quota)}>
-    {amount(resource, quota.reserved)}
     <Meter {quota} used={used(row, resource)} />
+    <span class="figure">{amount(resource, quota.reserved)}</span>
   </td>
-  <td class="number wide">{amount(resource, round(used(row, resource), 2))}</td>
+  <td class="number wide">{amount(resource, used(row, resource))}</td>
   <td class="number wide quiet">
     {amount(resource, quota.guaranteed_now)} / {amount(resource, quota.max)}
   </td>
 {/snippet}
 
 <div class="stack">
-  <div class="row apart">
-    <h1 tabindex="-1">Projects</h1>
+  <Heading title="Projects" about="Quotas and use, side by side.">
     {#if capacity}
       <span class="quiet">
         {count(all.length, 'project')} on {count(round(capacity.cpu_milli / 1000, 1), 'core')} and
         {bytes(capacity.memory)}
       </span>
     {/if}
-  </div>
+  </Heading>
+  {#if view.problem}<p class="callout bad" role="alert">{view.problem}</p>{/if}
   {#if view.data}
     <div class="row">
       <input
@@ -102,7 +104,14 @@
           <td class:chosen={row.name === session.project} title={row.description}>
             <a href={projectPath(row.name)}>{row.name}</a>
             {#if row.message}
-              <span class="warn" role="img" aria-label={row.message} title={row.message}>▲</span>
+              <span
+                class="warn"
+                role="img"
+                aria-label={localTimes(row.message)}
+                title={localTimes(row.message)}
+              >
+                ▲
+              </span>
             {/if}
           </td>
           <td><State word={row.state} /></td>
@@ -114,6 +123,14 @@
         {/snippet}
       </Table>
     </div>
+    <Commands
+      manual="projects"
+      commands={{
+        'List projects': 'orch project ls',
+        'Create one': 'orch project create NAME',
+        'Limit one': 'orch project set NAME --max cpu=4',
+      }}
+    />
   {/if}
 </div>
 
@@ -121,7 +138,11 @@
   /* Eleven columns fit on a laptop. */
   .dense {
     --gap: 8px;
-    --width: 44px;
+    --width: 36px;
+  }
+  .figure {
+    display: inline-block;
+    min-width: 6ch;
   }
   .chosen {
     font-weight: 600;

@@ -1,15 +1,18 @@
 <script lang="ts">
-  import { type Schemas, get, message } from '../lib/api';
+  import { join } from '../lib/access';
+  import { type Schemas, message } from '../lib/api';
   import { now } from '../lib/now.svelte';
+  import { list } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, clock, jobName, jobPath, round, until } from '../lib/words';
+  import { age, clock, jobName, jobPath, localTimes, round, until } from '../lib/words';
+  import ActionButton from '../parts/ActionButton.svelte';
+  import Heading from '../parts/Heading.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
 
   type ProxyRow = Schemas['ProxyRow'];
   type Route = Schemas['RouteRow'];
   type Certificate = Schemas['CertificateRow'] & { key: string };
-  type List<Row> = { items: Row[]; next_cursor?: string };
 
   /** Proxies report at this interval, outside the state that live views follow. */
   const POLL_MS = 5_000;
@@ -23,28 +26,17 @@
   const openPorts = (row: ProxyRow) =>
     row.ports.flatMap((port) => (port.problem ? [] : [port.port])).join(', ');
 
-  async function list<Row>(path: string, signal: AbortSignal, project?: string): Promise<Row[]> {
-    const rows: Row[] = [];
-    let cursor: string | undefined;
-    do {
-      const page: List<Row> = await get<List<Row>>(path, { project, cursor }, signal);
-      rows.push(...page.items);
-      cursor = page.next_cursor;
-    } while (cursor);
-    return rows;
-  }
-
   $effect(() => {
     const stop = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
     const read = async (): Promise<void> => {
       try {
         if (session.may('read:job')) {
-          routes = await list<Route>('/v1/routes', stop.signal, session.project);
+          routes = await list<Route>('/v1/routes', { project: session.project }, stop.signal);
         }
         if (session.may('read:proxy')) {
-          proxies = await list<ProxyRow>('/v1/proxies', stop.signal);
-          const rows = await list<Schemas['CertificateRow']>('/v1/certificates', stop.signal);
+          proxies = await list<ProxyRow>('/v1/proxies', {}, stop.signal);
+          const rows = await list<Schemas['CertificateRow']>('/v1/certificates', {}, stop.signal);
           certificates = rows.map((row, at) => ({ ...row, key: String(at) }));
         }
         problem = '';
@@ -62,8 +54,10 @@
 </script>
 
 <div class="stack">
-  <h1 tabindex="-1">Proxies</h1>
-  {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
+  <Heading title="Proxies" about="How traffic from outside reaches services.">
+    {#if session.who?.secure}<ActionButton action={join('proxy')} />{/if}
+  </Heading>
+  {#if problem}<p class="callout bad" role="alert">{problem}</p>{/if}
   {#if proxies}
     <Table
       label="Proxies"
@@ -92,7 +86,7 @@
     </Table>
     {#each proxies as row (row.name)}
       {#each row.ports.filter((port) => port.problem) as port (port)}
-        <p class="bad">{row.name}, port {port.port} ({port.what}): {port.problem}</p>
+        <p class="callout bad">{row.name}, port {port.port} ({port.what}): {port.problem}</p>
       {/each}
     {/each}
   {/if}
@@ -123,7 +117,7 @@
       {/snippet}
     </Table>
     {#each routes.filter((row) => row.problems.length) as row (service(row))}
-      <p class="bad">{service(row)}: {row.problems.join('; ')}</p>
+      <p class="callout bad">{service(row)}: {row.problems.join('; ')}</p>
     {/each}
   {/if}
   {#if certificates}
@@ -157,8 +151,8 @@
       {/snippet}
     </Table>
     {#each certificates.filter((row) => row.problem) as row (row.key)}
-      <p class="bad">
-        {row.hosts[0]}: {row.problem}
+      <p class="callout bad">
+        {row.hosts[0]}: {localTimes(row.problem)}
         {#if row.again_at}(next attempt {until(now.ms, row.again_at)}){/if}
       </p>
     {/each}

@@ -5,6 +5,7 @@
   import { count, runName } from '../lib/words';
   import Command from '../parts/Command.svelte';
   import Gates from '../parts/Gates.svelte';
+  import Heading from '../parts/Heading.svelte';
   import Runs from '../parts/Runs.svelte';
   import Schedules from '../parts/Schedules.svelte';
 
@@ -23,7 +24,8 @@
 </script>
 
 <div class="stack">
-  <h1 tabindex="-1">Runs</h1>
+  <Heading title="Runs" about="Runs of workflows, their gates and schedules." />
+  {#if view.problem}<p class="callout bad" role="alert">{view.problem}</p>{/if}
   {#if view.data}
     {#if gates.length > 0}<Gates {gates} />{/if}
     {#if schedules.length > 0}<Schedules rows={schedules} named />{/if}

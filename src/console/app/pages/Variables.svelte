@@ -1,10 +1,13 @@
 <script lang="ts">
-  import { type Schemas, type Sent, get, message, send } from '../lib/api';
+  import { type Schemas, type Sent, message, send } from '../lib/api';
   import { talk } from '../lib/ask.svelte';
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
+  import { list } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
   import { age, bytes } from '../lib/words';
+  import Commands from '../parts/Commands.svelte';
+  import Heading from '../parts/Heading.svelte';
   import Table from '../parts/Table.svelte';
 
   type Row = Schemas['VariableRow'];
@@ -32,21 +35,13 @@
   const writes = (project: string) =>
     session.may('write:variable') && (project !== '' || session.may('write:project'));
 
-  async function list(of: Sent['query']): Promise<Row[]> {
-    let cursor: string | undefined;
-    const all: Row[] = [];
-    do {
-      type Page = { items: Row[]; next_cursor?: string };
-      const page = await get<Page>('/v1/variables', { ...of, limit: 1000, cursor });
-      all.push(...page.items);
-      cursor = page.next_cursor;
-    } while (cursor);
-    return all;
-  }
+  const variables = (of: Sent['query']) => list<Row>('/v1/variables', { ...of, limit: 1000 });
 
   async function read(): Promise<void> {
     try {
-      rows = (await Promise.all([list(layer('')), list({ project: session.project })])).flat();
+      rows = (
+        await Promise.all([variables(layer('')), variables({ project: session.project })])
+      ).flat();
     } catch (error) {
       problem = message(error);
     }
@@ -58,7 +53,7 @@
       const reply = await send('GET', route(row.path), { query: layer(row.project) });
       const tag = reply.headers.get('etag') ?? '';
       // The list may be older than the value.
-      const near = await list({ ...layer(row.project), prefix: row.path });
+      const near = await variables({ ...layer(row.project), prefix: row.path });
       const fresh = near.find(({ path }) => path === row.path) ?? row;
       const { project, path, json = false, locked = false } = fresh;
       opened = {
@@ -96,6 +91,7 @@
   const remove = (row: Row) =>
     talk.ask({
       title: `Delete ${row.path}`,
+      confirm: 'Delete',
       needs: 'write:variable',
       danger: true,
       command: () => `orch var rm ${row.path}${flag(row.project)}`,
@@ -108,10 +104,10 @@
 </script>
 
 <div class="stack">
-  <div class="row apart">
-    <h1 tabindex="-1">Variables</h1>
+  <Heading title="Variables" about="Configuration of the cluster and of projects.">
     {#if session.may('write:variable')}
       <button
+        class="first"
         onclick={() =>
           (opened = {
             project: session.project ?? 'default',
@@ -127,8 +123,8 @@
         New variable
       </button>
     {/if}
-  </div>
-  {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
+  </Heading>
+  {#if problem}<p class="callout bad" role="alert">{problem}</p>{/if}
   {#if opened}
     <form class="card stack" onsubmit={save}>
       {#if opened.old}
@@ -173,14 +169,14 @@
       label="Variables"
       rows={shown}
       id={(row: Row) => `${row.project}/${row.path}`}
-      empty="No variables."
+      empty={rows.length ? 'No variable fits.' : 'No variables yet.'}
       columns={[
         { title: 'Path', value: (row) => row.path },
         { title: 'Project', value: (row) => row.project },
         { title: 'Size', value: (row) => row.size, number: true, wide: true },
         { title: 'Revision', value: (row) => row.revision ?? 0, number: true, wide: true },
         { title: 'Changed', value: (row) => row.modified_at, number: true, wide: true },
-        { title: 'Actions' },
+        { title: 'Actions', number: true },
       ]}
     >
       {#snippet cells(row: Row)}
@@ -194,15 +190,19 @@
         <td class="number wide">{bytes(row.size)}</td>
         <td class="number wide">{row.revision}</td>
         <td class="number wide">{age(now.ms, row.modified_at)} ago</td>
-        <td>
+        <td class="number">
           {#if writes(row.project)}
-            <button class="plain danger" aria-label="Delete {row.path}" onclick={() => remove(row)}>
+            <button class="small danger" aria-label="Delete {row.path}" onclick={() => remove(row)}>
               Delete
             </button>
           {/if}
         </td>
       {/snippet}
     </Table>
+    <Commands
+      manual="configuration"
+      commands={{ 'List variables': 'orch var ls', 'List those of a job': 'orch var ls --job JOB' }}
+    />
   {/if}
 </div>
 
@@ -212,14 +212,6 @@
   }
   input[type='checkbox'] {
     min-height: 0;
-  }
-  textarea {
-    font: 12.5px/1.5 var(--mono);
-    color: var(--text);
-    background: var(--page);
-    border: 1px solid var(--line);
-    border-radius: 6px;
-    padding: 8px;
   }
   .link {
     color: var(--link);

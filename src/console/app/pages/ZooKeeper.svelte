@@ -4,6 +4,7 @@
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
   import { age, bytes, count } from '../lib/words';
+  import Heading from '../parts/Heading.svelte';
   import Migration from '../parts/Migration.svelte';
   import Table from '../parts/Table.svelte';
 
@@ -53,7 +54,7 @@
 </script>
 
 <div class="stack">
-  <h1 tabindex="-1">ZooKeeper</h1>
+  <Heading title="ZooKeeper" about="Znodes, and migrations from an ensemble." />
   {#each Object.values(imports.data?.imports ?? {}) as row (row.name)}<Migration {row} />{/each}
   <nav class="row" aria-label="Path">
     <a href="?">/</a>
@@ -63,7 +64,7 @@
     {/each}
   </nav>
   {#if problem}
-    <p class="bad" role="alert">
+    <p class="callout bad" role="alert">
       {problem}
       <button onclick={() => choose({ path: undefined })}>To the root</button>
     </p>

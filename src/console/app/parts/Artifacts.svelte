@@ -1,6 +1,7 @@
 <!-- The files that the steps of a run have kept, to download. -->
 <script lang="ts">
-  import { type Schemas, get, message, send } from '../lib/api';
+  import { type Schemas, message } from '../lib/api';
+  import { download, list } from '../lib/rest.svelte';
   import { bytes, runName } from '../lib/words';
   import Command from './Command.svelte';
   import Table from './Table.svelte';
@@ -10,8 +11,6 @@
   type Row = Schemas['ArtifactFile'] & { set: ArtifactSet };
   /** While the run changes, the list is read again after this time. */
   const REFRESH_MS = 2_000;
-  /** The browser reads a download from its URL within this time. */
-  const URL_LIFETIME_MS = 60_000;
   let sets = $state.raw<ArtifactSet[]>();
   let problem = $state('');
   let isReading = $state(false);
@@ -25,15 +24,7 @@
   async function read(): Promise<void> {
     [isReading, readHash] = [true, hash];
     try {
-      const all: ArtifactSet[] = [];
-      let cursor: string | undefined;
-      do {
-        const query = { project: run.project, cursor };
-        const page = await get<Schemas['Page_ArtifactSet']>(route, query);
-        all.push(...page.items);
-        cursor = page.next_cursor ?? undefined;
-      } while (cursor);
-      [sets, problem] = [all, ''];
+      [sets, problem] = [await list<ArtifactSet>(route, { project: run.project }), ''];
     } catch (error) {
       problem = message(error);
     }
@@ -46,16 +37,12 @@
     return () => clearTimeout(timer);
   });
 
-  /** One file, or without a path all of a step. A plain link would lack the session's header. */
-  async function download(set: ArtifactSet, path?: string): Promise<void> {
+  /** One file, or without a path all of a step. */
+  async function save(set: ArtifactSet, path?: string): Promise<void> {
     try {
       const query = { project: run.project, step: set.step, cell: set.cell ?? undefined, path };
-      const response = await send('GET', `${route}/download`, { query });
-      const link = document.createElement('a');
-      link.href = URL.createObjectURL(await response.blob());
-      link.download = path?.split('/').pop() ?? `${run.id}-${label(set)}.tar`;
-      link.click();
-      setTimeout(() => URL.revokeObjectURL(link.href), URL_LIFETIME_MS);
+      const file = path?.split('/').pop() ?? `${run.id}-${label(set)}.tar`;
+      await download(`${route}/download`, query, file);
       problem = '';
     } catch (error) {
       problem = message(error);
@@ -100,12 +87,12 @@
             <button
               class="plain"
               aria-label="File {row.path} of {label(row.set)}"
-              onclick={() => download(row.set, row.path)}
+              onclick={() => save(row.set, row.path)}
             >
               File
             </button>
           {/if}
-          <button class="plain" onclick={() => download(row.set)}>All of {label(row.set)}</button>
+          <button class="plain" onclick={() => save(row.set)}>All of {label(row.set)}</button>
         </td>
       {/snippet}
     </Table>

@@ -1,7 +1,7 @@
 <!-- A command for a shell, to copy. -->
 <script lang="ts">
   import { talk } from '../lib/ask.svelte';
-  let { text }: { text: string } = $props();
+  let { text, label }: { text: string; label?: string } = $props();
 
   async function copy(): Promise<void> {
     try {
@@ -18,13 +18,21 @@
 
 <span class="command">
   <code bind:this={code}>{text}</code>
-  <button class="plain" onclick={copy} aria-label="Copy the command {text}">Copy</button>
+  <button
+    type="button"
+    class="plain"
+    onclick={copy}
+    aria-label={label ?? `Copy the command ${text}`}
+  >
+    Copy
+  </button>
 </span>
 
 <style>
   .command {
     display: inline-flex;
     align-items: center;
+    justify-content: space-between;
     max-width: 100%;
     background: var(--raised);
     border-radius: 6px;

@@ -5,7 +5,7 @@
   import { talk } from '../lib/ask.svelte';
   import { now } from '../lib/now.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, jobName, jobPath } from '../lib/words';
+  import { age, jobName, jobPath, localTimes } from '../lib/words';
   import State from './State.svelte';
 
   let { row, named = false }: { row: Schemas['DeploymentRow']; named?: boolean } = $props();
@@ -52,7 +52,7 @@
           .what}{/if}
     </span>
   {/if}
-  {#if row.reason}<p>{row.reason}</p>{/if}
+  {#if row.reason}<p>{localTimes(row.reason)}</p>{/if}
 </div>
 
 <style>

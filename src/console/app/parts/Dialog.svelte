@@ -1,7 +1,8 @@
 <!-- Asks before something is done, and shows the command that does the same. -->
 <script lang="ts">
   import { message } from '../lib/api';
-  import { type Action, type Values, talk } from '../lib/ask.svelte';
+  import { type Action, type Credential, type Values, talk } from '../lib/ask.svelte';
+  import { localTimes } from '../lib/words';
   import Command from './Command.svelte';
 
   let { action }: { action: Action } = $props();
@@ -9,6 +10,7 @@
   const fields = action.fields ?? [];
   const values: Values = $state(Object.fromEntries(fields.map(({ name, value }) => [name, value])));
   let problem = $state('');
+  let credential = $state<Credential>();
   let works = $state(false);
   let dialog: HTMLDialogElement;
 
@@ -18,61 +20,87 @@
     event.preventDefault();
     works = true;
     try {
-      talk.say(await action.run(values));
-      dialog.close();
+      const result = await action.run(values);
+      talk.completed += 1;
+      if (typeof result === 'string') {
+        talk.say(result);
+        dialog?.close();
+      } else credential = result;
     } catch (error) {
-      problem = message(error);
+      problem = localTimes(message(error));
     }
     works = false;
   }
 </script>
 
 <dialog bind:this={dialog} onclose={() => (talk.asked = undefined)} aria-labelledby="asked">
-  <form class="stack" onsubmit={run}>
-    <h2 id="asked">{action.title}</h2>
-    {#if action.text}<p>{action.text}</p>{/if}
-    {#each fields as field (field.name)}
-      {#if field.kind === 'check'}
-        <label class="row">
-          <input
-            type="checkbox"
-            checked={values[field.name] !== ''}
-            onchange={(event) => (values[field.name] = event.currentTarget.checked ? 'yes' : '')}
-          />
-          {field.label}
-        </label>
-      {:else if field.kind === 'choice'}
-        <label class="stack tight">
-          {field.label}
-          <select bind:value={values[field.name]}>
-            {#each field.choices ?? [] as choice (choice)}<option>{choice}</option>{/each}
-          </select>
-        </label>
-      {:else}
-        <label class="stack tight">
-          {field.label}
-          <input
-            type={field.kind === 'value' ? 'number' : (field.kind ?? 'text')}
-            min={field.kind === 'number' ? 0 : undefined}
-            step={field.kind === 'value' ? 'any' : undefined}
-            bind:value={
-              () => values[field.name] ?? '', (value) => (values[field.name] = String(value ?? ''))
-            }
-            placeholder={field.hint}
-          />
-        </label>
-      {/if}
-    {/each}
-    <div class="stack tight">
-      <span class="quiet">From a shell:</span>
-      <Command text={action.command(values)} />
+  {#if credential}
+    <div class="stack">
+      <h2 id="asked">{action.title}</h2>
+      <p role="status">{credential.text} Copy it now: it is not shown again.</p>
+      <Command text={credential.secret} label="Copy" />
+      <div class="row end"><button class="first" onclick={() => dialog.close()}>Done</button></div>
     </div>
-    {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
-    <div class="row end">
-      <button type="button" onclick={() => dialog.close()}>Cancel</button>
-      <button class="first" disabled={works}>{action.title.split(' ')[0]}</button>
-    </div>
-  </form>
+  {:else}
+    <form autocomplete="off" class="stack" onsubmit={run}>
+      <h2 id="asked">{action.title}</h2>
+      {#if action.text}<p>{action.text}</p>{/if}
+      {#each fields as field (field.name)}
+        {#if field.kind === 'check'}
+          <label class="row">
+            <input
+              type="checkbox"
+              checked={values[field.name] !== ''}
+              onchange={(event) => (values[field.name] = event.currentTarget.checked ? 'yes' : '')}
+            />
+            {field.label}
+          </label>
+        {:else if field.kind === 'lines'}
+          <label class="stack tight">
+            {field.label}
+            <textarea
+              rows="4"
+              spellcheck="false"
+              placeholder={field.hint}
+              required={field.required}
+              bind:value={values[field.name]}></textarea>
+          </label>
+        {:else if field.kind === 'choice'}
+          <label class="stack tight">
+            {field.label}
+            <select bind:value={values[field.name]}>
+              {#each field.choices ?? [] as choice (choice)}<option>{choice}</option>{/each}
+            </select>
+          </label>
+        {:else}
+          <label class="stack tight">
+            {field.label}
+            <input
+              type={field.kind === 'value' ? 'number' : (field.kind ?? 'text')}
+              min={field.kind === 'number' ? 0 : undefined}
+              step={field.kind === 'value' ? 'any' : undefined}
+              bind:value={
+                () => values[field.name] ?? '',
+                (value) => (values[field.name] = String(value ?? ''))
+              }
+              placeholder={field.hint}
+              required={field.required}
+            />
+          </label>
+        {/if}
+      {/each}
+      <div class="stack tight">
+        <span class="quiet">From a shell:</span>
+        <Command text={action.command(values)} />
+      </div>
+      {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
+      <div class="row end">
+        <button type="button" onclick={() => dialog.close()}>Cancel</button>
+        <button class="first" class:danger={action.danger} disabled={works}>
+          {action.confirm}
+        </button>
+      </div>
+    </form>{/if}
 </dialog>
 
 <style>
@@ -86,6 +114,9 @@
   }
   dialog::backdrop {
     background: rgb(0 0 0 / 45%);
+  }
+  label.stack.tight {
+    gap: 3px;
   }
   .end {
     justify-content: flex-end;

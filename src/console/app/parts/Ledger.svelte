@@ -2,7 +2,7 @@
 <script lang="ts">
   import { type Schemas, get, message } from '../lib/api';
   import { now } from '../lib/now.svelte';
-  import { clock, runName } from '../lib/words';
+  import { clock, localTimes, runName } from '../lib/words';
   import Command from './Command.svelte';
   import Table from './Table.svelte';
 
@@ -60,7 +60,7 @@
       <td>{row.step || 'the run'}</td>
       <td>{row.what}</td>
       <td class="wide">{row.by}</td>
-      <td class="wide quiet" title={row.text}>{row.text}</td>
+      <td class="wide quiet" title={localTimes(row.text)}>{localTimes(row.text)}</td>
       <td class="wide">
         <code title={row.hash}>{row.hash.replace(/^sha256:/, '').slice(0, 12)}</code>
       </td>

@@ -1,7 +1,7 @@
 <!-- A migration from ZooKeeper: how far it is, and what comes next. -->
 <script lang="ts">
   import type { Schemas } from '../lib/api';
-  import { bytes, count } from '../lib/words';
+  import { bytes, count, localTimes } from '../lib/words';
   import State from './State.svelte';
 
   let { row }: { row: Schemas['ImportLine'] } = $props();
@@ -28,7 +28,7 @@
       <p><strong>{row.sessions}</strong> {count(row.sessions, 'session').replace(/^\S+ /, '')}</p>
     </div>
   {/if}
-  {#if row.reason}<p class="bad">{row.reason}</p>{/if}
+  {#if row.reason}<p class="bad">{localTimes(row.reason)}</p>{/if}
   <p>Next: {row.next_step}</p>
 </section>
 

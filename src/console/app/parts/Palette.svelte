@@ -4,7 +4,7 @@
   import { look } from '../lib/live.svelte';
   import { session } from '../lib/session.svelte';
   import { jobName, jobPath, nodePath, projectPath } from '../lib/words';
-  import { pages } from '../pages';
+  import { pages, withRange } from '../pages';
   import Picker from './Picker.svelte';
 
   let { close }: { close: () => void } = $props();
@@ -37,7 +37,7 @@
   hint="Go to a job, project, node or page"
   {all}
   loading={[jobs, nodes, projects].some((view) => view && !view.data)}
-  pick={({ to }) => go(to)}
+  pick={({ to }) => go(withRange(to))}
   {close}
 >
   {#snippet line(place: Place)}

@@ -1,7 +1,7 @@
 <!-- What a job file would change. -->
 <script lang="ts">
   import type { Schemas } from '../lib/api';
-  import { count, jobName } from '../lib/words';
+  import { count, jobName, localTimes } from '../lib/words';
 
   let { plan }: { plan: Schemas['PlanReply'] } = $props();
   const text = (value: unknown) => (value === undefined ? '–' : JSON.stringify(value));
@@ -20,8 +20,8 @@
         <p>Starts {count(job.placements.length, 'replica')}: {nodes(job.placements)}</p>
       {/if}
       {#if job.stops.length > 0}<p>Stops {count(job.stops.length, 'replica')}</p>{/if}
-      {#if job.unplaced}<p class="bad">{job.unplaced.message}</p>{/if}
-      {#each job.warnings as warning (warning)}<p>▲ {warning}</p>{/each}
+      {#if job.unplaced}<p class="bad">{localTimes(job.unplaced.message)}</p>{/if}
+      {#each job.warnings as warning (warning)}<p>▲ {localTimes(warning)}</p>{/each}
       {#if job.changes.length > 0 && job.version_now > 0}
         <ul>
           {#each job.changes as change (change.field)}

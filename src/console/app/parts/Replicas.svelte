@@ -3,7 +3,7 @@
   import type { Schemas } from '../lib/api';
   import { now } from '../lib/now.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, bytes, jobPath, nodePath, replicaName, round } from '../lib/words';
+  import { age, bytes, cores, jobPath, localTimes, nodePath, replicaName } from '../lib/words';
   import State from './State.svelte';
   import Table from './Table.svelte';
 
@@ -55,11 +55,11 @@
       </td>
     {/if}
     <td class="number wide">{row.version}</td>
-    <td class="number wide">{of(row) ? round(of(row)?.cpu ?? 0, 2) : '–'}</td>
+    <td class="number wide">{of(row) ? cores(of(row)?.cpu ?? 0) : '–'}</td>
     <td class="number wide">{of(row) ? bytes(of(row)?.memory ?? 0) : '–'}</td>
     <td class="number wide">{row.restarts}</td>
     <td class="number wide">{row.started_at ? `${age(now.ms, row.started_at)} ago` : '–'}</td>
-    <td class="wide quiet" title={row.message}>{row.message}</td>
+    <td class="wide quiet rest" title={localTimes(row.message)}>{localTimes(row.message)}</td>
     <td>
       {#if row.id}
         {#if session.may('logs:job')}

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Schemas } from '../lib/api';
   import { now } from '../lib/now.svelte';
-  import { age, runName, runPath, sentence, span } from '../lib/words';
+  import { age, localTimes, runName, runPath, sentence, span } from '../lib/words';
   import State from './State.svelte';
   import Table from './Table.svelte';
 
@@ -41,6 +41,6 @@
     <td class="wide">{row.trigger}</td>
     <td class="number wide">{age(now.ms, row.created_at)} ago</td>
     <td class="number wide">{row.started_at ? span(row.started_at, end(row)) : '–'}</td>
-    <td class="wide quiet" title={row.message}>{sentence(row)}</td>
+    <td class="wide quiet" title={localTimes(row.message)}>{sentence(row)}</td>
   {/snippet}
 </Table>

@@ -9,7 +9,7 @@
       '◔',
       'starting updating stopping draining probation catching_up copying cut_over deleting',
     ],
-    warn: ['▲', 'pending degraded paused suspect retrying notice learner rolled_back'],
+    warn: ['▲', 'pending degraded unstable paused suspect retrying notice learner rolled_back'],
     bad: ['✕', 'failed failing lost unhealthy unreachable aborted'],
     quiet: ['■', 'stopped superseded left cancelled waiting inactive completed'],
   };

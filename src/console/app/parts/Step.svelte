@@ -6,7 +6,16 @@
   import { choose } from '../lib/place.svelte';
   import { answer, retry } from '../lib/runs';
   import { session } from '../lib/session.svelte';
-  import { clock, count, jobPath, nodePath, sentence, span, valueText } from '../lib/words';
+  import {
+    clock,
+    count,
+    jobPath,
+    localTimes,
+    nodePath,
+    sentence,
+    span,
+    valueText,
+  } from '../lib/words';
   import Logs from './Logs.svelte';
   import State from './State.svelte';
   import Table from './Table.svelte';
@@ -157,7 +166,7 @@
           <td><State run word={row.state} /></td>
           <td class="number">{row.attempt || '–'}</td>
           <td class="wide">{row.node ?? '–'}</td>
-          <td class="wide quiet" title={row.message}>{sentence(row)}</td>
+          <td class="wide quiet" title={localTimes(row.message)}>{sentence(row)}</td>
         {/snippet}
       </Table>
     </div>

@@ -57,6 +57,13 @@
     const second = column.number ? column.title : `-${column.title}`;
     choose({ [order]: chosen === first ? second : chosen === second ? undefined : first });
   }
+  /** Gives a cell that is cut short its whole text as a tooltip. */
+  function reveal(event: Event): void {
+    const cell = (event.target as Element).closest('td');
+    if (!cell || cell.title || cell.scrollWidth <= cell.clientWidth) return;
+    cell.title = cell.innerText;
+    cell.addEventListener('pointerleave', () => cell.removeAttribute('title'), { once: true });
+  }
   function direction(title: string): 'ascending' | 'descending' | undefined {
     if (chosen === title) return 'ascending';
     return chosen === `-${title}` ? 'descending' : undefined;
@@ -91,7 +98,7 @@
           {/each}
         </tr>
       </thead>
-      <tbody bind:this={body}>
+      <tbody bind:this={body} onpointerover={reveal}>
         {#if range[0] > 0}<tr class="space" style:height="{range[0] * HEIGHT}px"></tr>{/if}
         {#each sorted.slice(...range) as row (id(row))}
           <tr>{@render cells(row)}</tr>
@@ -112,7 +119,10 @@
     border-radius: var(--round);
   }
   .nothing {
-    padding: 14px 0;
+    padding: 18px 16px;
+    text-align: center;
+    border: 1px dashed var(--line);
+    border-radius: var(--round);
   }
   table {
     border-collapse: collapse;
@@ -129,7 +139,10 @@
     text-overflow: ellipsis;
     border-top: 1px solid var(--line);
   }
-  th {
+  thead th {
+    height: 34px;
+    font-size: 12.5px;
+    background: color-mix(in srgb, var(--raised) 50%, var(--card));
     font-weight: 500;
     color: var(--quiet);
     border: 0;
@@ -143,6 +156,12 @@
   table :global(.number) {
     text-align: right;
     font-variant-numeric: tabular-nums;
+  }
+  /* A long text is cut, so that it doesn't push columns out of the window. */
+  table :global(td.rest) {
+    width: 35%;
+    min-width: 140px;
+    max-width: 0;
   }
   tbody tr:hover {
     background: var(--raised);

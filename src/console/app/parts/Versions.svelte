@@ -22,8 +22,11 @@
     );
   });
   const after = $derived(Number(place.query.get('version') ?? version));
+  const others = $derived(rows.map((row) => row.version).filter((one) => one !== after));
   const before = $derived(
-    Number(place.query.get('with') ?? rows.find((row) => row.version < after)?.version ?? after),
+    others.find((one) => String(one) === place.query.get('with')) ??
+      others.find((one) => one < after) ??
+      after,
   );
 
   $effect(() => {
@@ -77,13 +80,8 @@
     <div class="row">
       <label class="row">
         Compare version
-        <select
-          value={String(before)}
-          onchange={(event) => choose({ with: event.currentTarget.value })}
-        >
-          {#each rows.filter((row) => row.version !== after) as row (row.version)}
-            <option>{row.version}</option>
-          {/each}
+        <select value={before} onchange={(event) => choose({ with: event.currentTarget.value })}>
+          {#each others as one (one)}<option value={one}>{one}</option>{/each}
         </select>
       </label>
       with version {after}

@@ -1,0 +1,148 @@
+<!-- Volumes, as the nodes report them on request. -->
+<script lang="ts">
+  import { type Schemas, send } from '../lib/api';
+  import type { Action } from '../lib/ask.svelte';
+  import { choose, place } from '../lib/place.svelte';
+  import { Resource, download, listPages } from '../lib/rest.svelte';
+  import { session } from '../lib/session.svelte';
+  import { bytes, flags, localTimes, nodePath, quoted } from '../lib/words';
+  import ActionButton from '../parts/ActionButton.svelte';
+  import Commands from '../parts/Commands.svelte';
+  import Heading from '../parts/Heading.svelte';
+  import Loaded from '../parts/Loaded.svelte';
+  import State from '../parts/State.svelte';
+  import Table from '../parts/Table.svelte';
+
+  type Row = Schemas['VolumeRow'];
+  const scope = { project: session.project };
+  const volumes = new Resource((signal) =>
+    listPages<Schemas['VolumePage']>(
+      '/v1/volumes',
+      { ...scope, sizes: place.query.has('sizes') },
+      signal,
+    ),
+  );
+  const text = $derived(place.query.get('find') ?? '');
+  const fits = (row: Row) =>
+    [row.name, row.node, ...row.used_by].join(' ').toLowerCase().includes(text.toLowerCase());
+  /** A job of any project can use a volume: `web`, or `shop/web`. */
+  const userPath = (job: string) => `/ui/jobs/${job.includes('/') ? job : `default/${job}`}`;
+  const route = (name: string) => `/v1/volumes/${encodeURIComponent(name)}`;
+
+  function measure(): void {
+    choose({ sizes: 'true' });
+    volumes.reload();
+  }
+  function save({ name, node, project }: Row): Action {
+    const file = `${name}@${node}.tar.gz`;
+    return {
+      title: `Download ${name} on ${node}`,
+      confirm: 'Download',
+      text: 'Its containers are paused meanwhile. For a large volume, use the command.',
+      needs: 'exec:job',
+      fields: [
+        { name: 'live', label: "Don't pause; files may be inconsistent", value: '', kind: 'check' },
+      ],
+      command: ({ live }) =>
+        `orch volume save ${quoted(name)} ${quoted(file)}${flags({ project, node })}${live ? ' --live' : ''}`,
+      run: async ({ live }) => {
+        await download(`${route(name)}/archive`, { project, node, live: Boolean(live) }, file);
+        return `${file} downloaded`;
+      },
+    };
+  }
+  const remove = ({ name, node, project }: Row): Action => ({
+    title: `Remove ${name} on ${node}`,
+    confirm: 'Remove',
+    text: "Removes the volume with its data. This can't be undone.",
+    needs: 'write:job',
+    danger: true,
+    command: () => `orch volume rm ${quoted(name)}${flags({ project, node })}`,
+    run: async () => {
+      await send('DELETE', route(name), { query: { project, node } });
+      return `${name} removed from ${node}`;
+    },
+  });
+</script>
+
+<div class="stack">
+  <Heading title="Volumes" about="Data that stays on its node when a container is replaced." />
+  <Loaded of={volumes}>
+    {#snippet content(pages)}
+      {@const all = pages.flatMap((page) => page.items)}
+      {@const unanswered = pages.flatMap((page) => page.unanswered)}
+      {#if unanswered.length > 0}
+        <div class="callout" role="status">
+          {#each unanswered as { node, reason, has_data } (node)}
+            <p>Volumes on {node} {has_data ? 'are' : 'may be'} missing: {localTimes(reason)}</p>
+          {/each}
+        </div>
+      {/if}
+      {#if all.length > 0}
+        <div class="row">
+          <input
+            type="search"
+            placeholder="Name, node or job"
+            aria-label="Find volumes"
+            value={text}
+            oninput={(event) => choose({ find: event.currentTarget.value })}
+          />
+          <button disabled={volumes.loading} onclick={measure}>
+            {volumes.loading ? 'Loading…' : 'Measure sizes'}
+          </button>
+        </div>
+      {/if}
+      <Table
+        label="Volumes"
+        rows={all.filter(fits)}
+        id={(row: Row) => `${row.node}/${row.name}`}
+        empty={all.length
+          ? 'No volume fits.'
+          : 'No volumes found. A container gets one with volumes: in its job file.'}
+        columns={[
+          { title: 'Volume', value: (row) => row.name },
+          { title: 'Project', value: (row) => row.project, wide: true },
+          { title: 'Node', value: (row) => row.node },
+          { title: 'State', value: (row) => Number(row.in_use), wide: true },
+          { title: 'Jobs', wide: true },
+          { title: 'Size', value: (row) => row.size ?? -1, number: true, wide: true },
+          { title: 'Actions', number: true },
+        ]}
+      >
+        {#snippet cells(row: Row)}
+          <td>{row.name} <span class="quiet">{row.target}</span></td>
+          <td class="wide">{row.project}</td>
+          <td>
+            {#if session.may('read:node')}<a href={nodePath(row.node)}>
+                {row.node}
+              </a>{:else}{row.node}{/if}
+          </td>
+          <td class="wide">
+            <State
+              word={row.in_use ? 'active' : 'inactive'}
+              text={row.in_use ? 'in use' : 'unused'}
+            />
+          </td>
+          <td class="wide">
+            {#each row.used_by as job, at (job)}{at ? ', ' : ''}<a href={userPath(job)}>
+                {job}
+              </a>{:else}–{/each}
+          </td>
+          <td class="number wide">{typeof row.size === 'number' ? bytes(row.size) : '–'}</td>
+          <td class="number">
+            <ActionButton action={save(row)} text="Download" />
+            {#if !row.in_use}<ActionButton action={remove(row)} text="Remove" />{/if}
+          </td>
+        {/snippet}
+      </Table>
+    {/snippet}
+  </Loaded>
+  <Commands
+    manual="volumes"
+    commands={{
+      'List volumes': `orch volume ls${flags(scope)}`,
+      'Save all': `orch volume save --all DIR${flags(scope)}`,
+      'Restore one': `orch volume restore NAME FILE${flags(scope)}`,
+    }}
+  />
+</div>
