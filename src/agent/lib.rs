@@ -34,6 +34,7 @@ mod link;
 mod local_time;
 mod locks;
 mod log_files;
+mod log_filter;
 mod log_scan;
 pub mod measurements;
 mod usage;

@@ -15,8 +15,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 
+use super::log_filter::LogFilter;
 use super::log_scan::LogScan;
-use super::runtime::{LogFilter, LogQuery, OutputLine};
+use super::runtime::{LogQuery, OutputLine};
 use crate::limits::{LOG_FILE_LINE_BYTES_MAX, LOG_FILES_MAX, LOG_LINE_BYTES_MAX};
 
 /// Interval of checks for new lines.
@@ -68,7 +69,7 @@ impl LineJoiner {
         let LineFragment { at, stderr, text, complete } = piece;
         let joined = &mut self.streams[usize::from(stderr)];
         if !joined.begun && complete && text.len() <= LOG_LINE_BYTES_MAX {
-            return vec![OutputLine { at, stderr, text, more: false, gap: false }];
+            return vec![OutputLine { at, stderr, text, ..OutputLine::default() }];
         }
         if !joined.begun {
             joined.at = at;
@@ -78,11 +79,17 @@ impl LineJoiner {
         let mut lines = Vec::new();
         while joined.bytes.len() > LOG_LINE_BYTES_MAX {
             let text = joined.bytes.split_to(whole_characters(&joined.bytes)).freeze();
-            lines.push(OutputLine { at: joined.at, stderr, text, more: true, gap: false });
+            lines.push(OutputLine {
+                at: joined.at,
+                stderr,
+                text,
+                more: true,
+                ..OutputLine::default()
+            });
         }
         if complete {
             let text = joined.bytes.split().freeze();
-            lines.push(OutputLine { at: joined.at, stderr, text, more: false, gap: false });
+            lines.push(OutputLine { at: joined.at, stderr, text, ..OutputLine::default() });
             joined.begun = false;
         }
         lines
@@ -96,8 +103,7 @@ impl LineJoiner {
                 at: joined.at,
                 stderr,
                 text: joined.bytes.freeze(),
-                more: false,
-                gap: false,
+                ..OutputLine::default()
             },
         )
     }
@@ -234,11 +240,12 @@ impl LogFiles {
         let mut filter = LogFilter::new(query);
         let mut last_pass = false;
         while follower.read_available(|line| {
-            scan.proceed(line.text.len()) && (!filter.wants(&line) || scan.send(line))
+            scan.proceed(line.text.len())
+                && filter.push(line).into_iter().all(|line| scan.send(line))
         }) {
             scan.pause();
             if !query.follow || last_pass {
-                for line in follower.rest().filter(|line| filter.wants(line)) {
+                for line in follower.rest().flat_map(|line| filter.push(line)) {
                     let _ = sink.blocking_send(line);
                 }
                 return;
@@ -279,7 +286,8 @@ impl LogFiles {
                 let (stream, complete) = (usize::from(piece.stderr), piece.complete);
                 let begin = *begins[stream].get_or_insert((number, at));
                 // `any` would hide the remaining parts of a long line from the filter.
-                if joiner.push(piece).iter().filter(|line| filter.begins(line)).count() > 0 {
+                let selected = joiner.push(piece).into_iter().flat_map(|line| filter.push(line));
+                if selected.filter(|line| !line.more && !line.gap).count() > 0 {
                     starts.push_back(begin);
                     if starts.len() > lines {
                         starts.pop_front();
@@ -538,8 +546,8 @@ mod tests {
         let joined: String = all[1..4].iter().map(|(text, _)| text.as_str()).collect();
         assert_eq!(joined, format!("x{long}{long}end"));
         assert_eq!(read(LogQuery { tail: Some(2), ..query() }), all[1..]);
-        // What follows a match belongs to it.
-        let grep = Some("^x".parse().unwrap());
+        // It is matched as a whole.
+        let grep = Some("^x.*end$".parse().unwrap());
         assert_eq!(read(LogQuery { tail: Some(1), grep, ..query() }), all[1..4]);
     }
 

@@ -135,7 +135,7 @@ mod tests {
     fn neither_a_long_search_nor_a_slow_receiver_keeps_others_from_their_turn() {
         static ONE: Semaphore = Semaphore::const_new(1);
         let query = search(&ONE, Duration::MAX);
-        let line = OutputLine { at: 1, stderr: false, text: "a".into(), more: false, gap: false };
+        let line = OutputLine { at: 1, text: "a".into(), ..OutputLine::default() };
         for finds in [false, true] {
             let ((sink, lines), (other, _others)) = (mpsc::channel(1), mpsc::channel(1));
             let mut first = LogScan::new(&query, &sink);

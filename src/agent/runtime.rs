@@ -12,13 +12,14 @@ use tokio::sync::mpsc;
 
 use super::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use super::log_files::LogFiles;
+use super::log_filter::LogContext;
 use super::log_scan::LogSearch;
 use super::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
 use crate::model::image::Image;
 use crate::model::job::{HealthCheck, TaskSpec};
-use crate::model::log_fields::field_matches;
+use crate::model::log_match::FieldCondition;
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};
@@ -104,7 +105,7 @@ pub struct TaskExit {
 }
 
 /// One line of a task's output.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OutputLine {
     /// Nanoseconds since 1970.
     pub at: u64,
@@ -116,6 +117,10 @@ pub struct OutputLine {
     pub more: bool,
     /// Whether lines are missing here; the text says why.
     pub gap: bool,
+    /// Whether it was selected only for being near a match.
+    pub context: bool,
+    /// In a read with context: whether the line before it was not selected.
+    pub skipped: bool,
 }
 
 /// Which lines to read.
@@ -131,54 +136,18 @@ pub struct LogQuery {
     pub until: Option<u64>,
     /// Only lines that match.
     pub grep: Option<Pattern>,
-    /// Only lines whose fields have these values.
-    pub fields: Vec<(String, String)>,
+    /// Only lines whose fields meet these conditions.
+    pub fields: Vec<FieldCondition>,
+    /// Also the lines around each match. Readers never get it together with `tail`.
+    pub context: Option<LogContext>,
     /// Set if it shares time slices with other searches, and has a timeout.
     pub search: Option<LogSearch>,
 }
 
 impl LogQuery {
-    /// Whether the line matches the query, apart from `tail`.
-    pub fn wants(&self, line: &OutputLine) -> bool {
-        line.at > self.after.of(line.stderr)
-            && self.until.is_none_or(|until| line.at <= until)
-            && (line.gap || self.matches(line))
-    }
-}
-
-impl LogQuery {
-    fn matches(&self, line: &OutputLine) -> bool {
-        self.grep.as_ref().is_none_or(|pattern| pattern.is_match(&line.text))
-            && self.fields.iter().all(|(name, value)| field_matches(&line.text, name, value))
-    }
-}
-
-/// Selects the lines that a query wants. Of a long line, `grep` selects all parts from the first one
-/// that matches.
-#[derive(Debug)]
-pub(super) struct LogFilter<'q> {
-    query: &'q LogQuery,
-    /// Whether the last line of each stream was selected, and continues.
-    inside: [bool; 2],
-}
-
-impl<'q> LogFilter<'q> {
-    pub(super) fn new(query: &'q LogQuery) -> Self {
-        Self { query, inside: [false; 2] }
-    }
-
-    /// Whether the line is wanted. Has to see all lines in order.
-    pub(super) fn wants(&mut self, line: &OutputLine) -> bool {
-        let inside = &mut self.inside[usize::from(line.stderr)];
-        let wanted = *inside || self.query.wants(line);
-        *inside = wanted && line.more;
-        wanted
-    }
-
-    /// Like [`wants`](Self::wants), but true only once for each line of the task.
-    pub(super) fn begins(&mut self, line: &OutputLine) -> bool {
-        let inside = self.inside[usize::from(line.stderr)];
-        self.wants(line) && !inside
+    /// Whether it selects lines by their text.
+    pub(super) fn has_filter(&self) -> bool {
+        self.grep.is_some() || !self.fields.is_empty()
     }
 }
 

@@ -4,7 +4,7 @@
 //! log files whether they are read or not.
 //!
 //! A field that must not be ignored needs a new kind of session, which older leaders and agents
-//! refuse.
+//! refuse, or a confirmation (`LogsRequest.confirm`).
 
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot};
@@ -16,14 +16,15 @@ use tonic::transport::Channel;
 use super::engine_access::EngineAccess;
 use super::event::Event;
 use super::launch_spec::TaskKey;
+use super::log_filter::LogContext;
 use super::log_scan::LogSearch;
 use super::log_store::TaskLogStore;
 use super::runtime::{LogQuery, OutputLine, OutputPosition, RuntimeError};
 use super::view::TaskView;
 use crate::clock::SharedClock;
 use crate::limits::{
-    ADOPT_TASKS_MAX, LOG_CONDITIONS_MAX, LOG_SEARCH_TIMEOUT_MS, LOG_TAIL_LINES_MAX,
-    SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
+    ADOPT_TASKS_MAX, LOG_CONDITIONS_MAX, LOG_CONTEXT_LINES_MAX, LOG_SEARCH_TIMEOUT_MS,
+    LOG_TAIL_LINES_MAX, SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
 };
 use crate::model::name::{AllocId, TaskName};
 use crate::model::pattern::Pattern;
@@ -33,7 +34,7 @@ use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{
-    CustomExecRequest, Exit, FoundContainers, LogLine, LogLines, LogsRequest, OpenSession,
+    CustomExecRequest, Exit, FoundContainers, LogLine, LogLines, LogsRequest, OpenSession, Opened,
     SessionError, SessionFrame, SessionRequest,
 };
 
@@ -279,7 +280,8 @@ impl AgentSession {
             }
         };
         // Includes lines of the same millisecond.
-        let since = OutputPosition::both(request.since.saturating_mul(1_000_000).saturating_sub(1));
+        let since = request.since.saturating_mul(1_000_000).max(request.since_nanos);
+        let since = OutputPosition::both(since.saturating_sub(1));
         let after = |task: &TaskName| {
             let known = request.after.iter().find(|cursor| cursor.task == task.as_str());
             known.map_or(since, |cursor| {
@@ -290,8 +292,13 @@ impl AgentSession {
         let until = Some(request.until).filter(|until| *until > 0);
         // Includes lines of the same millisecond.
         let until = until.map(|until| until.saturating_mul(1_000_000).saturating_add(999_999));
-        let fields = request.fields.into_iter().take(LOG_CONDITIONS_MAX);
-        let fields: Vec<_> = fields.map(|field| (field.name, field.value)).collect();
+        let until = Some(request.until_nanos).filter(|until| *until > 0).or(until);
+        let fields = request.conditions();
+        let mut fields = fields.map_err(|error| SessionFailure("refused", error.to_string()))?;
+        fields.truncate(LOG_CONDITIONS_MAX);
+        if request.confirm {
+            self.send(Frame::Opened(Opened {})).await?;
+        }
         let searches = grep.is_some() || !fields.is_empty() || request.tail.is_some();
         let mut sources = Vec::new();
         for task in tasks {
@@ -302,14 +309,70 @@ impl AgentSession {
                 until,
                 grep: grep.clone(),
                 fields: fields.clone(),
+                context: LogContext::new(
+                    request.lines_before.min(LOG_CONTEXT_LINES_MAX),
+                    request.lines_after,
+                ),
                 search: searches.then(LogSearch::new),
             };
             let (sink, lines) = mpsc::channel(LINE_QUEUE_CAPACITY);
             let (session, key) = (self.clone(), TaskKey { alloc, task: task.clone() });
-            let read = tokio::spawn(async move { session.read(key, query, sink).await });
+            let read = tokio::spawn(async move {
+                match session.resolve_tail(&key, query).await? {
+                    Some(query) => session.read(key, query, sink).await,
+                    None => Ok(()),
+                }
+            });
             sources.push(TaskLogSource { task, lines, read: AbortOnDropHandle::new(read) });
         }
         if follow { self.send_unordered(sources).await } else { self.merge_by_time(sources).await }
+    }
+
+    /// In a query with context, replaces `tail` with the time at which the context of the first of
+    /// those matches begins. None if there is nothing to read.
+    async fn resolve_tail(
+        &self,
+        key: &TaskKey,
+        query: LogQuery,
+    ) -> Result<Option<LogQuery>, SessionFailure> {
+        let before = query.context.as_ref().map(|context| context.before);
+        let Some((before, tail)) = before.zip(query.tail) else { return Ok(Some(query)) };
+        let matches = LogQuery { follow: false, context: None, ..query.clone() };
+        let now = self.clock.now().0.saturating_mul(1_000_000);
+        let start = match self.earliest(key, matches.clone()).await {
+            Ok(Some(first)) => {
+                let (tail, until) = (Some(before), Some(first.saturating_sub(1)));
+                let earlier = LogQuery { tail, until, grep: None, fields: Vec::new(), ..matches };
+                self.earliest(key, earlier).await?.unwrap_or(first)
+            }
+            Ok(None) if !query.follow => return Ok(None),
+            Ok(None) if tail == 0 => now,
+            Ok(None) => 0,
+            // The task may be between two containers.
+            Err(SessionFailure("not_found", _)) if query.follow => 0,
+            Err(failure) => return Err(failure),
+        };
+        let after = query.after.max(OutputPosition::both(start.saturating_sub(1)));
+        Ok(Some(LogQuery { tail: None, after, ..query }))
+    }
+
+    /// The time of the earliest line that a query selects.
+    async fn earliest(
+        &self,
+        key: &TaskKey,
+        query: LogQuery,
+    ) -> Result<Option<u64>, SessionFailure> {
+        let (sink, mut lines) = mpsc::channel::<OutputLine>(LINE_QUEUE_CAPACITY);
+        let find = async {
+            let mut earliest: Option<u64> = None;
+            while let Some(line) = lines.recv().await {
+                earliest = Some(earliest.unwrap_or(u64::MAX).min(line.at));
+            }
+            earliest
+        };
+        let read = self.clone().read(key.clone(), query, sink);
+        let (read, earliest) = futures::future::join(read, find).await;
+        read.map(|()| earliest)
     }
 
     /// Reads the lines of one task, with `follow` across its restarts.
@@ -383,7 +446,7 @@ impl AgentSession {
                     // Lines that were excluded from the first part stay excluded.
                     last = last.max(OutputPosition::both(began));
                 }
-                query.after = last;
+                query.after = query.context.as_ref().map_or(last, |seen| last.max(seen.position()));
                 read_of = Some(handle);
             }
             if last_pass || sink.is_closed() {
@@ -528,8 +591,17 @@ impl LineBatch {
     /// Adds a line; returns whether the frame is full.
     fn push(&mut self, task: &TaskName, line: OutputLine) -> bool {
         self.bytes += line.text.len() + 16;
-        let OutputLine { at, stderr, text, more, gap } = line;
-        self.lines.push(LogLine { at, stderr, text, task: task.to_string(), more, gap });
+        let OutputLine { at, stderr, text, more, gap, context, skipped } = line;
+        self.lines.push(LogLine {
+            at,
+            stderr,
+            text,
+            task: task.to_string(),
+            more,
+            gap,
+            context,
+            skipped,
+        });
         self.bytes >= SESSION_FRAME_BYTES
     }
 }

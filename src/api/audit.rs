@@ -38,8 +38,10 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_audit, Read, Audit, Cluster).a
 
 /// Query parameters that are never secret. Only the program of a command is recorded: arguments
 /// often contain passwords.
-const RECORDED_PARAMETERS: [&str; 21] = [
+const RECORDED_PARAMETERS: [&str; 23] = [
     "project",
+    "job",
+    "allocation",
     "path",
     "task",
     "step",

@@ -26,6 +26,7 @@ pub mod incident;
 pub mod issuer;
 pub mod job;
 pub mod log_fields;
+pub mod log_match;
 pub mod marathon;
 pub mod name;
 pub mod node;

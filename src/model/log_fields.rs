@@ -1,35 +1,171 @@
 //! Fields of log lines: programs write them as JSON or as logfmt (`level=error msg="no answer"`).
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
-/// Names that programs give the level of a line.
-const LEVELS: [&str; 5] = ["level", "lvl", "severity", "loglevel", "log.level"];
+/// Names that loggers give the level of a line.
+const LEVEL_FIELDS: &str = "level,lvl,severity,loglevel,log.level,log_level,levelname,level_name,\
+    @l,@level,severitytext,severity_text,record.level.name";
+/// Words at the start of a line of plain text among which its level is searched.
+const LEVEL_WORDS: usize = 6;
+/// Opening braces of a line at which JSON is tried.
+const JSON_ATTEMPTS: usize = 3;
 
-/// Whether a line has a field with this value, ignoring case. `level` also matches its common
-/// aliases, and in JSON `a.b` is `b` inside `a`.
-pub fn field_matches(line: &[u8], name: &str, value: &str) -> bool {
-    let is_level = name.eq_ignore_ascii_case("level");
-    let names: &[&str] = if is_level { &LEVELS } else { &[name] };
-    let text = String::from_utf8_lossy(line);
-    let text = text.trim();
-    if text.starts_with('{') {
-        let Ok(object) = serde_json::from_str::<Value>(text) else { return false };
-        return names
-            .iter()
-            .any(|name| json(&object, name).is_some_and(|found| value_matches(found, value)));
-    }
-    pairs(text).any(|(found, text)| {
-        names.iter().any(|name| found.eq_ignore_ascii_case(name))
-            && text.eq_ignore_ascii_case(value)
-    })
+/// The severity of a line, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LogLevel {
+    Trace,
+    Debug,
+    Info,
+    Warn,
+    Error,
+    Fatal,
 }
 
-fn value_matches(found: &Value, value: &str) -> bool {
-    match found {
-        Value::String(text) => text.eq_ignore_ascii_case(value),
-        Value::Number(number) => number.to_string() == value,
-        Value::Bool(is) => value.parse() == Ok(*is),
-        Value::Null | Value::Array(_) | Value::Object(_) => false,
+impl LogLevel {
+    /// Its name in the API.
+    pub fn as_str(self) -> &'static str {
+        ["trace", "debug", "info", "warn", "error", "fatal"][self as usize]
+    }
+
+    /// The level of a line, if it has one.
+    pub fn of_line(line: &[u8]) -> Option<Self> {
+        LineFields::parse(&String::from_utf8_lossy(&without_escapes(line))).level()
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Some(match name.to_ascii_lowercase().as_str() {
+            "trace" | "trc" | "verbose" | "vrb" | "finer" | "finest" => Self::Trace,
+            "debug" | "dbg" | "dbug" | "fine" => Self::Debug,
+            "info" | "inf" | "information" | "informational" => Self::Info,
+            "warn" | "wrn" | "warning" => Self::Warn,
+            "error" | "err" | "erro" | "eror" | "severe" => Self::Error,
+            "fatal" | "ftl" | "crit" | "critical" | "panic" | "dpanic" | "alert" | "emerg"
+            | "emergency" => Self::Fatal,
+            _ => return None,
+        })
+    }
+
+    /// `notice` counts as info in a line, but a search for it must not find all of info.
+    fn from_value(value: &str) -> Option<Self> {
+        Self::from_name(value).or(value.eq_ignore_ascii_case("notice").then_some(Self::Info))
+    }
+
+    /// The numbers of pino and Bunyan. Loggers disagree on the meaning of smaller ones.
+    fn from_number(value: &str) -> Option<Self> {
+        Self::nth((value.parse::<usize>().ok()? / 10).checked_sub(1)?)
+    }
+
+    /// The numbers of OpenTelemetry.
+    fn from_severity(value: &str) -> Option<Self> {
+        Self::nth(value.parse::<usize>().ok()?.checked_sub(1)? / 4)
+    }
+
+    fn nth(index: usize) -> Option<Self> {
+        [Self::Trace, Self::Debug, Self::Info, Self::Warn, Self::Error, Self::Fatal]
+            .get(index)
+            .copied()
+    }
+
+    /// `ERROR` or `[error]` near the start, or klog's `E0102`.
+    fn from_text(text: &str) -> Option<Self> {
+        if let Some([letter, date @ .., b' ']) = text.as_bytes().get(..6)
+            && date.iter().all(u8::is_ascii_digit)
+            && let Some(index) = b"IWEF".iter().position(|known| known == letter)
+        {
+            return Self::nth(Self::Info as usize + index);
+        }
+        let words = text.split_ascii_whitespace().take(LEVEL_WORDS);
+        words.take_while(|word| !word.contains('"')).find_map(|word| {
+            let name = word.trim_start_matches('[').split([':', '[', ']']).next()?;
+            let is_marked = word.starts_with('[') || name.bytes().all(|b| b.is_ascii_uppercase());
+            if is_marked { Self::from_value(name) } else { None }
+        })
+    }
+}
+
+/// The text without colours and other control sequences (CSI) of terminals.
+pub(crate) fn without_escapes(text: &[u8]) -> Cow<'_, [u8]> {
+    const ESCAPE: u8 = 0x1b;
+    if !text.contains(&ESCAPE) {
+        return Cow::Borrowed(text);
+    }
+    let mut parts = text.split(|byte| *byte == ESCAPE);
+    let mut plain = parts.next().unwrap_or_default().to_vec();
+    for part in parts {
+        plain.extend_from_slice(match part {
+            [b'[', rest @ ..] => {
+                let parameters = rest.iter().take_while(|byte| matches!(**byte, 0x20..=0x3f));
+                rest.get(parameters.count() + 1..).unwrap_or_default()
+            }
+            // The character set, which `tput sgr0` resets.
+            [b'(', _, rest @ ..] => rest,
+            other => other,
+        });
+    }
+    Cow::Owned(plain)
+}
+
+/// The fields of a line: a JSON object, which may follow a prefix, and the pairs outside of it.
+pub(crate) struct LineFields<'t> {
+    /// The text before the object, or all of it.
+    prefix: &'t str,
+    object: Value,
+    pairs: Vec<(&'t str, String)>,
+}
+
+impl<'t> LineFields<'t> {
+    pub(crate) fn parse(text: &'t str) -> Self {
+        let found = text.match_indices('{').take(JSON_ATTEMPTS).find_map(|(at, _)| {
+            let (prefix, rest) = text.split_at(at);
+            // The value of a pair, or of an object that is not valid.
+            if prefix.ends_with('=') || prefix.contains("{\"") {
+                return None;
+            }
+            let mut values = serde_json::Deserializer::from_str(rest).into_iter::<Value>();
+            let object = values.next()?.ok()?;
+            let suffix = rest.get(values.byte_offset()..)?;
+            let has_fields = !object.as_object()?.is_empty();
+            has_fields.then_some((prefix, object, suffix))
+        });
+        let plain = if text.trim_start().starts_with("{\"") { "" } else { text };
+        let (prefix, object, suffix) = found.unwrap_or((plain, Value::Null, ""));
+        let outside = [prefix, suffix].into_iter().filter(|part| part.contains('='));
+        Self { prefix, object, pairs: outside.flat_map(pairs).collect() }
+    }
+
+    /// The values of a field, whose name has any case. Commas separate aliases; `level` includes
+    /// its common ones. In JSON, `a.b` is `b` inside `a`.
+    pub(crate) fn values(&self, name: &str) -> Vec<String> {
+        let names = if name.eq_ignore_ascii_case("level") { LEVEL_FIELDS } else { name };
+        let mut values = Vec::new();
+        if self.object.is_null() && self.pairs.is_empty() {
+            return values;
+        }
+        for name in names.split(',') {
+            let own = self.pairs.iter().filter(|(key, _)| key.eq_ignore_ascii_case(name));
+            values.extend(own.map(|(_, value)| value.clone()));
+            match json(&self.object, name) {
+                Some(Value::String(text)) => values.push(text.clone()),
+                Some(Value::Array(_) | Value::Object(_)) | None => {}
+                Some(other) => values.push(other.to_string()),
+            }
+        }
+        values
+    }
+
+    pub(crate) fn level(&self) -> Option<LogLevel> {
+        let values = self.values("level");
+        let severity = |name: &str| LogLevel::from_severity(self.values(name).first()?);
+        // Serilog leaves out its default level.
+        let is_default = values.is_empty() && self.object.get("@t").is_some();
+        let named = values.iter().find_map(|value| LogLevel::from_value(value));
+        named
+            .or_else(|| values.iter().find_map(|value| LogLevel::from_number(value)))
+            .or_else(|| severity("severitynumber,severity_number"))
+            .or_else(|| LogLevel::from_text(self.prefix))
+            .or(is_default.then_some(LogLevel::Info))
     }
 }
 
@@ -85,16 +221,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found_in_both_forms() {
-        let has = |line: &str, name: &str, value: &str| field_matches(line.as_bytes(), name, value);
-        let json = r#"{"severity":"ERROR","http":{"status":500},"a.b":true,"text":"x level=info"}"#;
-        assert!(has(json, "level", "error") && has(json, "http.status", "500"));
-        assert!(has(json, "a.b", "true") && !has(json, "level", "info") && !has(json, "http", "x"));
-        let logfmt = r#"ts=1 lvl=warn msg="no \"answer\" yet" code=7 done"#;
-        assert!(has(logfmt, "level", "warn") && has(logfmt, "msg", "no \"answer\" yet"));
-        assert!(has(logfmt, "code", "7") && !has(logfmt, "done", "") && !has(logfmt, "co", "7"));
-        for odd in ["", "{", "=", "a=\"", "a=\"\\", "plain text", "{\"a\":1} x"] {
-            assert!(!has(odd, "a", "1"), "{odd}");
+    fn the_levels_of_common_loggers_are_known() {
+        for (line, expected) in [
+            (r#"{"level":50}"#, "error"),
+            (r#"{"level":30}"#, "info"),
+            (r#"{"level":50,"levelname":"CRITICAL"}"#, "fatal"),
+            (r#"{"level":300,"level_name":"WARNING"}"#, "warn"),
+            (r#"{"@t":"x","@l":"Verbose"}"#, "trace"),
+            (r#"{"@t":"x","@mt":"hello"}"#, "info"),
+            (r#"{"@level":"debug"}"#, "debug"),
+            (r#"{"SeverityText":"ERROR"}"#, "error"),
+            (r#"{"severityNumber":13}"#, "warn"),
+            (r#"08:00:00 {main} {"log":{"level":"err"}}"#, "error"),
+            ("\x1b[2mlvl\x1b[0m=notice", "info"),
+            ("2026-01-02 08:00:00 \x1b[1;31mERROR\x1b(B\x1b[m payment", "error"),
+            ("2026/01/02 08:00:00 [warn] 7#7: slow", "warn"),
+            ("WARNING:root:slow", "warn"),
+            ("E0102 08:00:00.1 main.go:7] no", "error"),
+            ("there was no error", ""),
+            (r#"msg="an ERROR here""#, ""),
+            (r#"{"msg":"an ERROR level=error here"}"#, ""),
+            (r#"{"level":3}"#, ""),
+            ("\x1b[", ""),
+        ] {
+            let level = LogLevel::of_line(line.as_bytes());
+            assert_eq!(level.map_or("", LogLevel::as_str), expected, "{line}");
         }
     }
 }

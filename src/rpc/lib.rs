@@ -12,6 +12,8 @@ pub mod v1 {
     tonic::include_proto!("orch.v1");
 }
 
+mod logs;
+
 use crate::model::name::NameError;
 use crate::model::server::Server;
 

@@ -26,8 +26,8 @@ pub struct ReadAccessLog {
     pub grep: Option<String>,
     /// Ignore case in `grep`.
     pub ignore_case: bool,
-    /// Only lines whose field has this value, for example `status=502`; several with commas between
-    /// them.
+    /// Only lines whose fields meet these conditions, with commas between them, for example
+    /// `status>=500,method!=GET`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
     /// The last `offset` of each proxy, to resume after a disconnect, for example `p1=512,p2=0`.
     pub after: Option<String>,

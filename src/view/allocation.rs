@@ -172,6 +172,27 @@ pub struct LogLine {
     /// The line has more than 64 KiB, and continues in the next one of the same task and stream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more: bool,
+    /// The project.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub project: String,
+    /// The job's name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub job: String,
+    /// The node.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    /// `trace`, `debug`, `info`, `warn`, `error` or `fatal`, if the line has a level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<String>,
+    /// With `before` or `after`: it is near a match, and does not match itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub context: bool,
+    /// With `before` or `after`: lines of its task were skipped before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gap: bool,
+    /// With `note`: `earlier` or `later` lines were left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omitted: Option<String>,
     /// Why the stream ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

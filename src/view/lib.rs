@@ -20,6 +20,7 @@ pub mod graph;
 pub mod incident;
 pub mod job;
 pub mod live;
+pub mod logs;
 pub mod manual;
 pub mod map;
 pub mod marathon;

@@ -335,65 +335,6 @@ pub struct ReadSpec {
     pub consistency: ConsistencyChoice,
 }
 
-/// Logs of one allocation.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-pub struct AllocationLogs {
-    /// Keep the stream open and send new lines.
-    pub follow: bool,
-    /// Only the last lines, this many [default: all].
-    pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339).
-    pub since: Option<String>,
-    /// Only lines up to this time (RFC 3339).
-    pub until: Option<String>,
-    /// Only this task.
-    pub task: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
-    pub grep: Option<String>,
-    /// Ignore case in `grep`.
-    pub ignore_case: bool,
-    /// Only lines in JSON or logfmt whose field has this value, for example `level=error`; several with
-    /// commas between them.
-    pub r#where: Option<String>,
-}
-
-/// Logs of a job's replicas, merged by timestamp.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-pub struct JobLogs {
-    /// The project [default: default].
-    pub project: Option<String>,
-    /// Only this replica.
-    pub index: Option<u32>,
-    /// Only replicas that run this version, including all ended ones that are kept.
-    pub version: Option<u64>,
-    /// Include ended allocations that were replaced, for example earlier runs of a batch job.
-    pub all: bool,
-    /// Keep the stream open and send new lines, also of replicas placed later.
-    pub follow: bool,
-    /// Only the last lines of each replica, this many [default: all].
-    pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339). Unless the stream is followed, replicas that have ended
-    /// since then are read too.
-    pub since: Option<String>,
-    /// Only lines up to this time (RFC 3339).
-    pub until: Option<String>,
-    /// Only this task.
-    pub task: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
-    pub grep: Option<String>,
-    /// Ignore case in `grep`.
-    pub ignore_case: bool,
-    /// Only lines in JSON or logfmt whose field has this value, for example `level=error`; several with
-    /// commas between them.
-    pub r#where: Option<String>,
-    /// Include replicas that have ended since this time (RFC 3339), to resume after a disconnect.
-    pub ended_since: Option<String>,
-}
-
 /// Running a command in a task.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -19,7 +19,8 @@ use tokio::sync::mpsc;
 use super::client::Client as Engine;
 use super::engine::error;
 use crate::agent::log_files::{LineFragment, LineJoiner, LogFiles};
-use crate::agent::runtime::{LogFilter, LogQuery, OutputLine, RuntimeError};
+use crate::agent::log_filter::LogFilter;
+use crate::agent::runtime::{LogQuery, OutputLine, RuntimeError};
 
 /// Maximum size of the lines that are buffered to find the last ones. Internal.
 const TAIL_BYTES_MAX: usize = 16 << 20;
@@ -116,7 +117,7 @@ async fn from_engine(
     mut query: LogQuery,
     sink: &mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
-    if let (Some(count), true) = (query.tail, query.grep.is_some()) {
+    if let (Some(count), true) = (query.tail, query.has_filter() || query.until.is_some()) {
         // The engine would also count lines that the filter excludes.
         query.tail = None;
         let follow = std::mem::replace(&mut query.follow, false);
@@ -210,12 +211,15 @@ async fn stream(
             Some(Err(e)) => return Err(not_found(e)),
         };
         for line in joiner.push(parse_fragment(message, stderr)) {
-            if filter.wants(&line) && sink.send(line).await.is_err() {
-                return Ok(());
+            for line in filter.push(line) {
+                if sink.send(line).await.is_err() {
+                    return Ok(());
+                }
             }
         }
     }
-    for line in joiner.rest().filter(|line| filter.wants(line)) {
+    let rest: Vec<_> = joiner.rest().flat_map(|line| filter.push(line)).collect();
+    for line in rest {
         let _ = sink.send(line).await;
     }
     Ok(())
@@ -290,10 +294,8 @@ mod tests {
     fn the_last_lines_are_kept_within_bounds() {
         let line = |at, length| OutputLine {
             at,
-            stderr: false,
             text: vec![b'x'; length].into(),
-            more: false,
-            gap: false,
+            ..OutputLine::default()
         };
         let mut last = TailBuffer::new(2);
         for at in 1..=3 {

@@ -155,7 +155,14 @@ impl Iterator for BlockLines {
         let text = self.bytes.slice(begin..end);
         self.bytes = self.bytes.slice(end..);
         let has = |flag| flags & flag != 0;
-        Some(OutputLine { at: self.at, stderr: has(STDERR), text, more: has(MORE), gap: has(GAP) })
+        Some(OutputLine {
+            at: self.at,
+            stderr: has(STDERR),
+            text,
+            more: has(MORE),
+            gap: has(GAP),
+            ..OutputLine::default()
+        })
     }
 }
 
@@ -165,7 +172,14 @@ mod tests {
 
     fn line(at: u64, text: &str) -> OutputLine {
         let (stderr, more, gap) = (at.is_multiple_of(2), at == 5, at == 6);
-        OutputLine { at, stderr, text: text.as_bytes().to_vec().into(), more, gap }
+        OutputLine {
+            at,
+            stderr,
+            text: text.as_bytes().to_vec().into(),
+            more,
+            gap,
+            ..OutputLine::default()
+        }
     }
 
     #[test]

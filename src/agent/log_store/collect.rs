@@ -207,7 +207,8 @@ impl FollowedTask {
         self.last.advance(line);
         self.open.push(line);
         // A line that is split stays in one block.
-        let is_full = self.open.len() >= OUTPUT_BLOCK_BYTES && !line.more;
+        let is_full =
+            self.open.len() >= OUTPUT_BLOCK_BYTES && self.before.iter().all(Option::is_none);
         if is_full || self.open.len() >= OUTPUT_BLOCK_BYTES_MAX / 2 {
             self.write();
         }
@@ -226,7 +227,7 @@ impl FollowedTask {
     fn mark_gap(&mut self, why: &'static str) {
         let at = self.last.stdout.max(self.last.stderr) + 1;
         let text = why.as_bytes().into();
-        let line = OutputLine { at, stderr: false, text, more: false, gap: true };
+        let line = OutputLine { at, text, gap: true, ..OutputLine::default() };
         self.last.advance(&line);
         self.open.push(&line);
     }

@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 
 use super::block::{self, BlockHeader, BlockLines, OpenBlock};
 use super::segments::LogSegment;
+use crate::agent::log_filter::LogFilter;
 use crate::agent::log_scan::LogScan;
-use crate::agent::runtime::{LogFilter, LogQuery, OutputLine, OutputPosition};
+use crate::agent::runtime::{LogQuery, OutputLine, OutputPosition};
 
 /// The text of the gap marker for a damaged block.
 const DAMAGED: &str = "lines are missing here: a file of their node is damaged";
@@ -26,38 +27,37 @@ pub(super) fn read_lines(
     if let Some(count) = query.tail {
         return send_tail(parts, open, (query, to), count as usize, &mut scan);
     }
-    let mut send =
-        |lines| for_each_match(lines, (query, to), &mut scan, |scan, line, _| scan.send(line));
-    for part in parts {
-        let Ok(file) = File::open(&part.path) else { continue };
-        for (at, head) in headers(&file, part.length).filter(|(_, head)| overlaps(head, query)) {
-            if !send(lines(&part.path, &file, at, &head)) {
-                return;
-            }
-        }
-    }
-    send(open.lines());
+    let files = parts.iter().filter_map(|part| Some((part, File::open(&part.path).ok()?)));
+    let stored = files.flat_map(|(part, file)| {
+        let heads: Vec<_> =
+            headers(&file, part.length).filter(|(_, head)| overlaps(head, query)).collect();
+        heads.into_iter().flat_map(move |(at, head)| lines(&part.path, &file, at, &head))
+    });
+    for_each_match(stored.chain(open.lines()), (query, to), &mut scan, |scan, line, _| {
+        scan.send(line)
+    });
 }
 
-/// Passes each matching line of a block to `take`, with whether it begins a line of the task. False
-/// if `take` returns false, or the scan is over.
+/// Passes each selected line to `take`, with whether it begins a line of the task. False if `take`
+/// returns false, or the scan is over.
 fn for_each_match<'q>(
-    mut lines: BlockLines,
+    mut lines: impl Iterator<Item = OutputLine>,
     (query, to): (&LogQuery, OutputPosition),
     scan: &mut LogScan<'q>,
     mut take: impl FnMut(&mut LogScan<'q>, OutputLine, bool) -> bool,
 ) -> bool {
     let (mut filter, mut inside) = (LogFilter::new(query), [false; 2]);
-    lines.all(|line| {
-        if !scan.proceed(line.text.len()) {
-            return false;
-        }
-        if line.at > to.of(line.stderr) || !filter.wants(&line) {
-            return true;
-        }
-        let begins = !std::mem::replace(&mut inside[usize::from(line.stderr)], line.more);
-        take(scan, line, begins)
-    })
+    let mut pass = |scan: &mut LogScan<'q>, selected: Vec<OutputLine>| {
+        selected.into_iter().all(|line| {
+            let begins = !std::mem::replace(&mut inside[usize::from(line.stderr)], line.more);
+            take(scan, line, begins)
+        })
+    };
+    let is_complete = lines.all(|line| {
+        scan.proceed(line.text.len())
+            && (line.at > to.of(line.stderr) || pass(scan, filter.push(line)))
+    });
+    is_complete && pass(scan, filter.finish())
 }
 
 /// The block headers of a file with their offsets.
@@ -83,7 +83,7 @@ fn lines(path: &Path, file: &File, at: u64, head: &BlockHeader) -> BlockLines {
     block::read(file, at, head).unwrap_or_else(|error| {
         tracing::warn!(file = %path.display(), %error, "lost kept output");
         let (mut open, text) = (OpenBlock::default(), DAMAGED.as_bytes().into());
-        open.push(&OutputLine { at: head.first, stderr: false, text, more: false, gap: true });
+        open.push(&OutputLine { at: head.first, text, gap: true, ..OutputLine::default() });
         open.lines()
     })
 }
@@ -105,7 +105,7 @@ fn send_tail(
     count: usize,
     scan: &mut LogScan<'_>,
 ) {
-    let mut count_in = |lines| {
+    let mut count_in = |lines: BlockLines| {
         let mut found = 0;
         let count = |_: &mut LogScan<'_>, _, begins| {
             found += usize::from(begins);
@@ -149,7 +149,7 @@ mod tests {
         let mut open = OpenBlock::default();
         for text in texts {
             let (more, text) = (text.ends_with('-'), text.as_bytes().into());
-            open.push(&OutputLine { at: 1, stderr: false, text, more, gap: false });
+            open.push(&OutputLine { at: 1, text, more, ..OutputLine::default() });
         }
         open
     }
@@ -169,6 +169,8 @@ mod tests {
             (Some(3), "a", "a3 a4 a5"),
             (Some(4), "a", "a2- rest a3 a4 a5"),
             (Some(9), "b", "b1 b2"),
+            (Some(1), "rest", "a2- rest"),
+            (None, "2-r", "a2- rest"),
             (None, "[25]", "a2- rest b2 a5"),
         ] {
             let query = LogQuery { tail, grep: grep.parse().ok(), ..LogQuery::default() };

@@ -131,7 +131,7 @@ impl Caller {
     }
 
     /// Whether it may do something with one name.
-    fn may_on(
+    pub(crate) fn may_on(
         &self,
         permission: Permission,
         project: Option<&ProjectName>,

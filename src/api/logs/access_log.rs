@@ -47,7 +47,18 @@ pub(crate) async fn job_access_log(
     let ReadAccessLog {
         index, follow, tail, since, until, grep, ignore_case, r#where: fields, ..
     } = query;
-    let raw = RawLogQuery { follow, tail, since, until, task: None, grep, ignore_case, fields };
+    let raw = RawLogQuery {
+        follow,
+        tail,
+        since,
+        until,
+        task: None,
+        grep,
+        ignore_case,
+        fields,
+        before: None,
+        after: None,
+    };
     let mut filter = LogOptions::parse(&context, raw).await?.logs(Vec::new());
     let replica = |index: u32| LogField { name: "replica".to_owned(), value: index.to_string() };
     filter.fields.extend(index.map(replica));
@@ -112,6 +123,14 @@ impl ProxyLogSource {
     async fn fetch(&mut self, streams: &AccessLogStreams, max_bytes: u32, follow: bool) {
         let query = AccessLogQuery { max_bytes, ..self.query.clone() };
         let answer = streams.page(&self.proxy, query).await;
+        let needs_confirmation = self.query.filter.as_ref().is_some_and(|filter| filter.confirm);
+        let answer = match answer {
+            Ok(page) if needs_confirmation && !page.confirmed => Err(format!(
+                "proxy {} is too old for this filter; upgrade it, or use only FIELD=VALUE",
+                self.proxy
+            )),
+            answer => answer,
+        };
         let page = match answer {
             Ok(page) => page,
             Err(problem) => {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::merge::ReplicaLogSource;
+use super::merge::{LogOrigin, ReplicaLogSource};
 use super::selector::LogSelector;
 use crate::api::context::Context;
 use crate::api::error::Problem;
@@ -20,6 +20,7 @@ pub(super) struct ExpiredAllocation {
     pub(super) id: AllocId,
     pub(super) index: u32,
     pub(super) node: String,
+    pub(super) job: JobId,
     version: u64,
     /// `PROJECT/JOB.N`.
     pub(super) replica: String,
@@ -31,6 +32,10 @@ impl ExpiredAllocation {
             id: labels.get("allocation").parse().ok()?,
             index: labels.get(REPLICA).parse().ok()?,
             node: labels.get(INSTANCE).to_owned(),
+            job: JobId {
+                project: labels.get(PROJECT).parse().ok()?,
+                name: labels.get(JOB).parse().ok()?,
+            },
             version: labels.get("version").parse().ok()?,
             replica: labels.get(NAME).to_owned(),
         })
@@ -59,6 +64,10 @@ impl ExpiredAllocation {
         Ok(find(context, vec![matcher], (Timestamp(0), context.clock.now())).await?.pop())
     }
 
+    pub(super) fn origin(&self) -> LogOrigin {
+        LogOrigin { job: self.job.clone(), index: self.index, id: self.id, node: self.node.clone() }
+    }
+
     /// Its output, from the node that has it.
     pub(super) async fn source(
         &self,
@@ -67,17 +76,18 @@ impl ExpiredAllocation {
     ) -> ReplicaLogSource {
         let request = SessionRequest { node: self.node.clone(), alloc: self.id.0, ..request };
         match context.agents.open_session(request).await {
-            Ok(session) => ReplicaLogSource::expired(self.index, self.id, session),
+            Ok(session) => ReplicaLogSource::expired(self.origin(), session),
             Err(error) => {
                 let why =
                     format!("the output of {} ({}) can't be read: {error}", self.replica, self.id);
-                ReplicaLogSource::failed(self.index, self.id, why)
+                ReplicaLogSource::failed(self.origin(), why)
             }
         }
     }
 }
 
-async fn find(
+/// The allocations with these labels in a time range, oldest first; some may still be in the state.
+pub(super) async fn find(
     context: &Context,
     mut matchers: Vec<Matcher>,
     (since, until): (Timestamp, Timestamp),

@@ -2,6 +2,7 @@
 
 use crate::api::view::allocation::LogLine;
 use crate::model::allocation::Allocation;
+use crate::model::log_match::{FieldCondition, line_matches};
 use crate::model::name::{AllocId, TaskName};
 use crate::model::node::NodeState;
 use crate::model::pattern::Pattern;
@@ -15,6 +16,8 @@ use crate::view::reason::Render;
 pub(super) struct FallbackFilter<'w> {
     pub(super) task: Option<&'w TaskName>,
     pub(super) since: Timestamp,
+    pub(super) until: Option<Timestamp>,
+    pub(super) fields: &'w [FieldCondition],
     pub(super) tail: Option<u32>,
     pub(super) grep: Option<&'w Pattern>,
 }
@@ -34,11 +37,10 @@ impl LogFallback {
         let mut lines = Vec::new();
         for (name, task) in tasks {
             let at = task.finished_at.unwrap_or(alloc.changed_at);
-            if at < filter.since {
+            if at < filter.since || filter.until.is_some_and(|until| at > until) {
                 continue;
             }
-            let matches =
-                |line: &&str| filter.grep.is_none_or(|grep| grep.is_match(line.as_bytes()));
+            let matches = |line: &&str| line_matches(line.as_bytes(), filter.grep, filter.fields);
             let kept: Vec<&str> = task.output_tail.lines().filter(matches).collect();
             let max = filter.tail.map_or(usize::MAX, |tail| tail as usize);
             let last = &kept[kept.len().saturating_sub(max)..];

@@ -8,7 +8,8 @@ use std::time::Duration;
 use super::fallback::{LogFallback, LogsUnavailable};
 use crate::api::view::allocation::LogLine;
 use crate::model::allocation::Allocation;
-use crate::model::name::AllocId;
+use crate::model::log_fields::LogLevel;
+use crate::model::name::{AllocId, JobId};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{LogCursor, LogLine as Line};
 use crate::server::{SessionChannels, SessionError};
@@ -30,11 +31,57 @@ enum SourceState {
     Ended,
 }
 
+/// The allocation that lines come from.
+#[derive(Debug)]
+pub(super) struct LogOrigin {
+    pub(super) job: JobId,
+    pub(super) index: u32,
+    pub(super) id: AllocId,
+    pub(super) node: String,
+}
+
+impl LogOrigin {
+    fn of(alloc: &Allocation) -> Self {
+        Self {
+            job: alloc.job.clone(),
+            index: alloc.index,
+            id: alloc.id,
+            node: alloc.node.to_string(),
+        }
+    }
+
+    fn label(&self, line: LogLine) -> LogLine {
+        let (project, job) = (self.job.project.to_string(), self.job.name.to_string());
+        LogLine {
+            project,
+            job,
+            index: self.index,
+            id: self.id.to_string(),
+            node: self.node.clone(),
+            ..line
+        }
+    }
+}
+
+/// Guards against older agents and leaders, which ignore parts of a request.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct ReplyChecks {
+    pub(super) needs_confirmation: bool,
+    /// The first and last time in nanoseconds; older agents select by milliseconds.
+    pub(super) since: u64,
+    pub(super) until: Option<u64>,
+}
+
 /// The output of one replica.
 #[derive(Debug)]
 pub(super) struct ReplicaLogSource {
-    index: u32,
-    id: AllocId,
+    origin: LogOrigin,
+    /// The agent of the current session has confirmed the request.
+    confirmed: bool,
+    /// The time and level of the last line that continues in further parts.
+    long_line: Option<(u64, Option<LogLevel>)>,
+    /// It is no error if the agent does not have the output.
+    may_be_missing: bool,
     /// The cell of a step's matrix, which is unknown to tasks.
     cell: Option<String>,
     state: SourceState,
@@ -53,13 +100,15 @@ pub(super) struct ReplicaLogSource {
 }
 
 impl ReplicaLogSource {
-    fn of(index: u32, id: AllocId, from: SourceState) -> Self {
+    fn of(origin: LogOrigin, from: SourceState) -> Self {
         let (seen, lines) = (BTreeMap::new(), VecDeque::new());
         let opened = matches!(from, SourceState::Open(_));
         let (quiet, waits) = (false, false);
         Self {
-            index,
-            id,
+            origin,
+            confirmed: false,
+            long_line: None,
+            may_be_missing: false,
             cell: None,
             state: from,
             opened,
@@ -72,26 +121,26 @@ impl ReplicaLogSource {
     }
 
     pub(super) fn new(alloc: &Allocation, session: SessionChannels, fallback: LogFallback) -> Self {
-        let source = Self::of(alloc.index, alloc.id, SourceState::Open(session));
+        let source = Self::of(LogOrigin::of(alloc), SourceState::Open(session));
         let attempt = alloc.grant.attempt.as_ref().filter(|attempt| attempt.is_cell);
         Self { fallback: Some(fallback), cell: attempt.map(|attempt| attempt.label()), ..source }
     }
 
     /// The source of an allocation that has expired from the state.
-    pub(super) fn expired(index: u32, id: AllocId, session: SessionChannels) -> Self {
-        Self::of(index, id, SourceState::Open(session))
+    pub(super) fn expired(origin: LogOrigin, session: SessionChannels) -> Self {
+        Self::of(origin, SourceState::Open(session))
     }
 
     /// Only returns the error.
-    pub(super) fn failed(index: u32, id: AllocId, error: String) -> Self {
-        let mut source = Self::of(index, id, SourceState::Ended);
+    pub(super) fn failed(origin: LogOrigin, error: String) -> Self {
+        let mut source = Self::of(origin, SourceState::Ended);
         source.append(LogLine { error: Some(error), ..LogLine::default() });
         source
     }
 
     /// A source whose output can't be read any more: only returns the fallback.
     pub(super) fn gone(alloc: &Allocation, fallback: LogFallback, why: &LogsUnavailable) -> Self {
-        let mut source = Self::of(alloc.index, alloc.id, SourceState::Ended);
+        let mut source = Self::of(LogOrigin::of(alloc), SourceState::Ended);
         source.fallback = Some(fallback);
         source.end_with_fallback(why);
         source
@@ -99,20 +148,50 @@ impl ReplicaLogSource {
 
     /// A source that could not be opened: only returns the error.
     pub(super) fn broken(alloc: &Allocation, error: String) -> Self {
-        Self::failed(alloc.index, alloc.id, error)
+        Self::failed(LogOrigin::of(alloc), error)
     }
 
     /// A source that could not be opened yet; returns a note about it.
     pub(super) fn lost(alloc: &Allocation, error: &SessionError) -> Self {
-        let mut source = Self::of(alloc.index, alloc.id, SourceState::Lost);
+        let mut source = Self::of(LogOrigin::of(alloc), SourceState::Lost);
         source.note(format!("{error}; retrying"));
         source
+    }
+
+    /// Reports output that its node no longer keeps with a note instead of an error.
+    pub(super) fn optional(self) -> Self {
+        Self { may_be_missing: true, ..self }
+    }
+
+    /// The next lines of a source that is not followed, with their times; none at its end.
+    pub(super) async fn next_lines(
+        &mut self,
+        checks: ReplyChecks,
+    ) -> Option<VecDeque<(u64, LogLine)>> {
+        while self.lines.is_empty() {
+            let SourceState::Open(session) = &mut self.state else { return None };
+            let frame = session.from.recv().await;
+            self.handle_frame(frame.and_then(|frame| frame.frame), false, checks);
+        }
+        Some(std::mem::take(&mut self.lines))
+    }
+
+    /// A source whose last lines were read, to be opened again and followed from there.
+    pub(super) fn resumed(mut self) -> Self {
+        for cursor in self.seen.values_mut() {
+            // A stream without a line among the last ones may have earlier lines.
+            if cursor.stdout == 0 || cursor.stderr == 0 {
+                let last = cursor.stdout.max(cursor.stderr);
+                (cursor.stdout, cursor.stderr) = (last, last);
+            }
+        }
+        Self { state: SourceState::Lost, ..self }
     }
 
     /// Appends a line to its buffer.
     fn append(&mut self, line: LogLine) {
         let at = self.lines.back().map_or(0, |(at, _)| *at);
-        self.lines.push_back((at, LogLine { index: self.index, id: self.id.to_string(), ..line }));
+        self.lines.push_back((at, self.origin.label(line)));
     }
 
     fn note(&mut self, note: String) {
@@ -126,11 +205,30 @@ impl ReplicaLogSource {
             && !(follow && self.quiet)
     }
 
-    fn handle_frame(&mut self, frame: Option<Frame>, follow: bool) {
+    fn handle_frame(&mut self, frame: Option<Frame>, follow: bool, checks: ReplyChecks) {
         self.quiet = false;
         let broke = match frame {
+            Some(Frame::Opened(_)) => {
+                self.confirmed = true;
+                return;
+            }
+            Some(Frame::Logs(_) | Frame::Exit(_))
+                if checks.needs_confirmation && !self.confirmed =>
+            {
+                let LogOrigin { job, index, node, .. } = &self.origin;
+                let why = format!(
+                    "the output of {job}.{index} is left out: the agent of node {node} or the leader \
+                     is too old for this search; upgrade it, or search without comparisons and context"
+                );
+                return self.fail(why);
+            }
+            Some(Frame::Error(error)) if error.code == "not_found" && self.may_be_missing => {
+                self.state = SourceState::Ended;
+                return self.note(error.message);
+            }
             Some(Frame::Logs(logs)) => {
-                for line in logs.lines {
+                let times = checks.since..=checks.until.unwrap_or(u64::MAX);
+                for line in logs.lines.into_iter().filter(|line| times.contains(&line.at)) {
                     self.push(line);
                 }
                 return;
@@ -161,8 +259,7 @@ impl ReplicaLogSource {
     fn end_with_fallback(&mut self, why: &LogsUnavailable) {
         let Some(fallback) = self.fallback.take() else { return };
         let (lines, error) = fallback.render(why);
-        let (index, id) = (self.index, self.id.to_string());
-        let own = |(at, line)| (at, LogLine { index, id: id.clone(), ..line });
+        let own = |(at, line)| (at, self.origin.label(line));
         self.lines.extend(lines.into_iter().map(own));
         self.fail(error);
     }
@@ -181,22 +278,30 @@ impl ReplicaLogSource {
         *last = line.at.max(*last);
         if line.gap {
             let note = Some(String::from_utf8_lossy(&line.text).into_owned());
-            let (index, id) = (self.index, self.id.to_string());
-            let note = LogLine { index, id, task: line.task, note, ..LogLine::default() };
+            let note = self.origin.label(LogLine { task: line.task, note, ..LogLine::default() });
             self.lines.push_back((line.at, note));
             return;
         }
+        let level = match self.long_line {
+            // All parts of a line have the same time.
+            Some((at, level)) if at == line.at => level,
+            _ => LogLevel::of_line(&line.text),
+        };
+        if line.more {
+            self.long_line = Some((line.at, level));
+        }
         let shown = LogLine {
             at: nanos(line.at),
-            index: self.index,
-            id: self.id.to_string(),
+            level: level.map(|level| level.as_str().to_owned()),
+            context: line.context,
+            gap: line.skipped,
             task: self.cell.clone().unwrap_or(line.task),
             stream: if line.stderr { "stderr" } else { "stdout" }.to_owned(),
             line: String::from_utf8_lossy(&line.text).into_owned(),
             more: line.more,
             ..LogLine::default()
         };
-        self.lines.push_back((line.at, shown));
+        self.lines.push_back((line.at, self.origin.label(shown)));
     }
 }
 
@@ -209,11 +314,12 @@ fn nanos(at: u64) -> String {
 #[derive(Debug)]
 pub(super) struct LogMerger {
     sources: Vec<ReplicaLogSource>,
+    pub(super) checks: ReplyChecks,
 }
 
 impl LogMerger {
     pub(super) fn new(sources: Vec<ReplicaLogSource>) -> Self {
-        Self { sources }
+        Self { sources, checks: ReplyChecks::default() }
     }
 
     /// Replicas that are being read, or will be soon.
@@ -227,22 +333,22 @@ impl LogMerger {
     }
 
     fn find(&mut self, id: AllocId) -> Option<&mut ReplicaLogSource> {
-        self.sources.iter_mut().find(|source| source.id == id)
+        self.sources.iter_mut().find(|source| source.origin.id == id)
     }
 
     /// Sets the session of a replica: a new one, or one that was lost.
     pub(super) fn put(&mut self, alloc: &Allocation, session: SessionChannels) {
-        self.put_session(alloc.id, alloc.index, session);
+        self.put_session(LogOrigin::of(alloc), session);
     }
 
-    fn put_session(&mut self, id: AllocId, index: u32, session: SessionChannels) {
-        match self.find(id) {
+    fn put_session(&mut self, origin: LogOrigin, session: SessionChannels) {
+        match self.find(origin.id) {
             Some(source) => {
                 source.state = SourceState::Open(session);
-                source.opened = true;
+                (source.opened, source.confirmed) = (true, false);
                 (source.quiet, source.waits) = (false, false);
             }
-            None => self.sources.push(ReplicaLogSource::of(index, id, SourceState::Open(session))),
+            None => self.sources.push(ReplicaLogSource::of(origin, SourceState::Open(session))),
         }
     }
 
@@ -266,13 +372,13 @@ impl LogMerger {
 
     /// Whether it contains this allocation.
     pub(super) fn has(&self, id: AllocId) -> bool {
-        self.sources.iter().any(|source| source.id == id)
+        self.sources.iter().any(|source| source.origin.id == id)
     }
 
     /// Ends the output of a replica, with a note why.
     pub(super) fn abandon(&mut self, alloc: &Allocation, why: String) {
         if self.find(alloc.id).is_none() {
-            self.sources.push(ReplicaLogSource::of(alloc.index, alloc.id, SourceState::Ended));
+            self.sources.push(ReplicaLogSource::of(LogOrigin::of(alloc), SourceState::Ended));
         }
         self.end(alloc.id, why);
     }
@@ -293,7 +399,7 @@ impl LogMerger {
         lost.map(|source| {
             source.state = SourceState::Opening;
             let seen = || source.seen.values().cloned().collect();
-            (source.id, source.opened.then(seen))
+            (source.origin.id, source.opened.then(seen))
         })
         .collect()
     }
@@ -333,7 +439,7 @@ impl LogMerger {
             for source in self.sources.iter_mut().filter(|source| source.lines.is_empty()) {
                 let SourceState::Open(session) = &mut source.state else { continue };
                 if let Poll::Ready(frame) = session.from.poll_recv(task) {
-                    source.handle_frame(frame.and_then(|frame| frame.frame), follow);
+                    source.handle_frame(frame.and_then(|frame| frame.frame), follow, self.checks);
                     ready = true;
                 }
             }
@@ -366,7 +472,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::rpc::v1::{Exit, LogLines, SessionFrame};
+    use crate::rpc::v1::{Exit, LogLines, Opened, SessionFrame};
 
     type Feed = mpsc::Sender<SessionFrame>;
 
@@ -376,8 +482,12 @@ mod tests {
         (
             feed,
             ReplicaLogSource::of(
-                index,
-                AllocId(u64::from(index)),
+                LogOrigin {
+                    job: "web".parse().unwrap(),
+                    index,
+                    id: AllocId(u64::from(index)),
+                    node: "n1".to_owned(),
+                },
                 SourceState::Open(SessionChannels { to, from }),
             ),
         )
@@ -453,13 +563,27 @@ mod tests {
         assert_eq!(merge.take_lost(), []);
         let (first, again) = source(0);
         let SourceState::Open(session) = again.state else { panic!("it is not open") };
-        merge.put_session(AllocId(0), 0, session);
+        merge.put_session(again.origin, session);
         print(&first, &[9]).await;
         assert_eq!(merge.next(true).await.unwrap()[0].line, "9");
         merge.end(AllocId(0), "gone".to_owned());
         end(second).await;
         assert_eq!(merge.next(true).await.unwrap()[0].note.as_deref(), Some("gone"));
         assert_eq!(merge.next(true).await, None);
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_ignores_a_filter_is_an_error() {
+        let ((old, one), (silent, two), (new, three)) = (source(0), source(1), source(2));
+        print(&old, &[5]).await;
+        end(silent).await;
+        new.send(SessionFrame { frame: Some(Frame::Opened(Opened {})) }).await.unwrap();
+        print(&new, &[4, 5, 6]).await;
+        end(new).await;
+        let checks = ReplyChecks { needs_confirmation: true, since: 5, until: Some(5) };
+        let lines = all(LogMerger { sources: vec![one, two, three], checks }, false).await;
+        assert!(lines[..2].iter().all(|(_, text)| text.contains("too old")), "{lines:?}");
+        assert_eq!(lines[2..], [(2, "5".to_owned())]);
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
@@ -16,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::expired::ExpiredAllocation;
 use super::fallback::{FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted};
-use super::merge::{LogMerger, ReplicaLogSource};
+use super::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
+use super::scope::LogScope;
 use super::selector::LogSelector;
 use crate::api::context::{Context, StreamSlot, project};
 use crate::api::error::Problem;
@@ -24,13 +25,14 @@ use crate::api::extract::{Params, PathParam};
 use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::abort_unless_complete;
 use crate::api::view::allocation::LogLine;
-use crate::api::view::query::{AllocationLogs, JobLogs};
+use crate::api::view::logs::{AllocationLogs, COMPARISONS_HEADER, JobLogs};
 use crate::api::view::time::Time;
 use crate::limits::{
-    API_LOG_SOURCES_MAX, ENDED_ALLOCATION_KEPT_MS, LOG_CONDITIONS_MAX, LOG_TAIL_LINES_MAX,
+    API_LOG_SOURCES_MAX, ENDED_ALLOCATION_KEPT_MS, LOG_CONTEXT_LINES_MAX, LOG_TAIL_LINES_MAX,
 };
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::job::JobSpec;
+use crate::model::log_match::FieldCondition;
 use crate::model::name::{AllocId, JobId, JobName, TaskName};
 use crate::model::node::NodeState;
 use crate::model::pattern::Pattern;
@@ -53,12 +55,17 @@ const BUFFERED_CHUNKS: usize = 4;
 /// Which lines are requested.
 #[derive(Debug, Clone)]
 pub(super) struct LogOptions {
-    follow: bool,
-    tail: Option<u32>,
-    since: u64,
-    until: u64,
-    task: Option<TaskName>,
-    fields: Vec<LogField>,
+    pub(super) follow: bool,
+    pub(super) tail: Option<u32>,
+    pub(super) since: u64,
+    pub(super) until: u64,
+    /// Narrow `since` and `until`, which are milliseconds.
+    pub(super) since_nanos: u64,
+    pub(super) until_nanos: Option<u64>,
+    pub(super) task: Option<TaskName>,
+    fields: Vec<FieldCondition>,
+    /// Lines before and after each match.
+    around: (u32, u32),
     /// The regular expression as given, and compiled; none if it is empty.
     grep: String,
     pattern: Option<Pattern>,
@@ -75,6 +82,8 @@ pub(super) struct RawLogQuery {
     pub(super) grep: Option<String>,
     pub(super) ignore_case: bool,
     pub(super) fields: Option<String>,
+    pub(super) before: Option<u32>,
+    pub(super) after: Option<u32>,
 }
 
 /// Parses a timestamp parameter.
@@ -94,7 +103,18 @@ impl LogOptions {
     }
 
     fn new(raw: RawLogQuery) -> Result<Self, Problem> {
-        let RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields } = raw;
+        let RawLogQuery {
+            follow,
+            tail,
+            since,
+            until,
+            task,
+            grep,
+            ignore_case,
+            fields,
+            before,
+            after,
+        } = raw;
         if tail.is_some_and(|tail| tail > LOG_TAIL_LINES_MAX) {
             return Err(Problem::bad_request(format!(
                 "?tail= must be at most {LOG_TAIL_LINES_MAX}; leave it out for all lines"
@@ -105,7 +125,8 @@ impl LogOptions {
         if follow && until.is_some() {
             return Err(Problem::bad_request("?until= can't be used with ?follow=true"));
         }
-        let fields = conditions(fields.as_deref().unwrap_or_default())?;
+        let fields = FieldCondition::parse_list(fields.as_deref().unwrap_or_default())
+            .map_err(|error| Problem::bad_request(format!("?where={error}")))?;
         let task = task
             .map(|task| task.parse())
             .transpose()
@@ -115,17 +136,57 @@ impl LogOptions {
             .map_err(|error| Problem::bad_request(format!("?grep=: {error}")))?;
         let pattern = Some(pattern).filter(|_| !grep.is_empty());
         let (since, until) = (since.map_or(0, |at| at.0), until.map_or(0, |at| at.0));
-        Ok(Self { follow, tail, since, until, task, fields, grep, pattern, ignore_case })
+        let around = (before.unwrap_or(0), after.unwrap_or(0));
+        if around.0.max(around.1) > LOG_CONTEXT_LINES_MAX {
+            let why = format!("?before= and ?after= must be at most {LOG_CONTEXT_LINES_MAX}");
+            return Err(Problem::bad_request(why));
+        }
+        if around != (0, 0) && pattern.is_none() && fields.is_empty() {
+            let why = "?before= and ?after= select lines around matches; add grep or where";
+            return Err(Problem::bad_request(why));
+        }
+        Ok(Self {
+            follow,
+            tail,
+            since,
+            until,
+            since_nanos: 0,
+            until_nanos: None,
+            task,
+            fields,
+            around,
+            grep,
+            pattern,
+            ignore_case,
+        })
+    }
+
+    pub(super) fn has_context(&self) -> bool {
+        self.around != (0, 0)
+    }
+
+    pub(super) fn checks(&self) -> ReplyChecks {
+        let compares = self.fields.iter().any(|field| field.as_equality().is_none());
+        // An older agent would count the later lines of that millisecond.
+        let splits_millisecond =
+            self.tail.is_some() && self.until_nanos.is_some_and(|at| !at.is_multiple_of(1_000_000));
+        let needs_confirmation = compares || splits_millisecond || self.has_context();
+        ReplyChecks { needs_confirmation, since: self.since_nanos, until: self.until_nanos }
     }
 
     /// What the servers know of an allocation's output without its agent.
     fn fallback(&self, alloc: &Allocation) -> LogFallback {
         let (task, grep) = (self.task.as_ref(), self.pattern.as_ref());
-        LogFallback::of(alloc, &Kept { task, since: Timestamp(self.since), tail: self.tail, grep })
+        let (since, until) =
+            (Timestamp(self.since), (self.until > 0).then_some(Timestamp(self.until)));
+        LogFallback::of(
+            alloc,
+            &Kept { task, since, until, fields: &self.fields, tail: self.tail, grep },
+        )
     }
 
     /// The output of an allocation after its session was opened, or could not be.
-    fn source(
+    pub(super) fn source(
         &self,
         state: &ClusterState,
         alloc: &Allocation,
@@ -145,9 +206,7 @@ impl LogOptions {
 
     fn check_task(&self, id: &JobId, spec: &JobSpec) -> Result<(), Problem> {
         let Some(options) = &self.task else { return Ok(()) };
-        let steps = spec.workflow.iter().flat_map(|workflow| workflow.tasks());
-        let tasks = spec.tasks.iter().chain(steps.flat_map(|step| &step.tasks));
-        let names: Vec<&str> = tasks.map(|task| task.name.as_str()).collect();
+        let names = task_names(spec);
         if names.contains(&options.as_str()) {
             return Ok(());
         }
@@ -157,7 +216,7 @@ impl LogOptions {
     }
 
     /// The request for the logs of an allocation that has expired from the state.
-    fn request_for_expired(&self) -> SessionRequest {
+    pub(super) fn request_for_expired(&self) -> SessionRequest {
         let request = self.logs(Vec::new());
         let kind = Some(Kind::Logs(LogsRequest { forgotten: true, follow: false, ..request }));
         let task = self.task.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -165,7 +224,7 @@ impl LogOptions {
     }
 
     /// The session to open; `after` is where to resume.
-    fn request(&self, alloc: &Allocation, after: Vec<LogCursor>) -> SessionRequest {
+    pub(super) fn request(&self, alloc: &Allocation, after: Vec<LogCursor>) -> SessionRequest {
         SessionRequest {
             node: alloc.node.to_string(),
             alloc: alloc.id.0,
@@ -175,6 +234,15 @@ impl LogOptions {
     }
 
     pub(super) fn logs(&self, after: Vec<LogCursor>) -> LogsRequest {
+        let (mut fields, mut comparisons) = (Vec::new(), Vec::new());
+        for condition in &self.fields {
+            match condition.as_equality() {
+                Some((name, value)) => {
+                    fields.push(LogField { name: name.into(), value: value.into() })
+                }
+                None => comparisons.push(condition.to_string()),
+            }
+        }
         LogsRequest {
             follow: self.follow,
             tail: self.tail,
@@ -183,28 +251,23 @@ impl LogOptions {
             ignore_case: self.ignore_case,
             after,
             until: self.until,
-            fields: self.fields.clone(),
+            fields,
+            comparisons,
+            confirm: self.checks().needs_confirmation,
+            lines_before: self.around.0,
+            lines_after: self.around.1,
+            since_nanos: self.since_nanos,
+            until_nanos: self.until_nanos.unwrap_or(0),
             forgotten: false,
         }
     }
 }
 
-/// The conditions in `level=error,service=cart`.
-fn conditions(text: &str) -> Result<Vec<LogField>, Problem> {
-    let parts: Vec<&str> = text.split(',').filter(|part| !part.is_empty()).collect();
-    if parts.len() > LOG_CONDITIONS_MAX {
-        let max = LOG_CONDITIONS_MAX;
-        return Err(Problem::bad_request(format!("?where= has more than {max} conditions")));
-    }
-    let condition = |part: &&str| match part.split_once('=') {
-        Some((name, value)) if !name.is_empty() => {
-            Ok(LogField { name: name.to_owned(), value: value.to_owned() })
-        }
-        _ => Err(Problem::bad_request(format!(
-            "?where={part}: use FIELD=VALUE, for example level=error"
-        ))),
-    };
-    parts.iter().map(condition).collect()
+/// The names of a job's tasks, including those of its steps.
+pub(super) fn task_names(spec: &JobSpec) -> Vec<&str> {
+    let steps = spec.workflow.iter().flat_map(|workflow| workflow.tasks());
+    let tasks = spec.tasks.iter().chain(steps.flat_map(|step| &step.tasks));
+    tasks.map(|task| task.name.as_str()).collect()
 }
 
 /// The logs of one allocation.
@@ -218,9 +281,20 @@ pub(crate) async fn allocation_logs(
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<AllocationLogs>,
 ) -> Result<Response, Problem> {
-    let AllocationLogs { follow, tail, since, until, task, grep, ignore_case, r#where: fields } =
-        query;
-    let raw = RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields };
+    let AllocationLogs {
+        follow,
+        tail,
+        since,
+        until,
+        task,
+        grep,
+        ignore_case,
+        r#where: fields,
+        before,
+        after,
+    } = query;
+    let raw =
+        RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields, before, after };
     let options = LogOptions::parse(&context, raw).await?;
     let slot = context.stream_slot()?;
     let view = context.newest().await?;
@@ -257,13 +331,25 @@ pub(crate) async fn job_logs(
     PathParam(name): PathParam<JobName>,
     Params(query): Params<JobLogs>,
 ) -> Result<Response, Problem> {
-    let JobLogs { follow, tail, since, until, task, grep, ignore_case, r#where: fields, .. } =
-        query;
+    let JobLogs {
+        follow,
+        tail,
+        since,
+        until,
+        task,
+        grep,
+        ignore_case,
+        r#where: fields,
+        before,
+        after,
+        ..
+    } = query;
     let selector =
         LogSelector { index: query.index, version: query.version, all: query.all, since: None };
     let ended_since = time(query.ended_since, "ended_since")?;
     let id = JobId { project: project(query.project.as_deref())?, name };
-    let raw = RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields };
+    let raw =
+        RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields, before, after };
     let options = LogOptions::parse(&context, raw).await?;
     let since = Some(Timestamp(options.since)).filter(|since| since.0 > 0 && !follow);
     let selector = selector.since(since);
@@ -292,7 +378,7 @@ pub(crate) async fn job_logs(
             "the output of {surplus} earlier allocations is left out; set a later --since, or an \
              earlier --until"
         );
-        past.push(ReplicaLogSource::failed(newest.index, newest.id, why));
+        past.push(ReplicaLogSource::failed(newest.origin(), why));
     }
     let Some(job) = job else {
         if past.is_empty() {
@@ -331,7 +417,8 @@ pub(crate) async fn job_logs(
             Err(error) => sources.push(ReplicaLogSource::lost(alloc, &error)),
         }
     }
-    let followed = follow.then(|| FollowedJob::new(&view.state, id.clone(), selector.clone()));
+    let followed = follow
+        .then(|| FollowedJobs::new(&view.state, FollowTarget::Job(id.clone(), selector.clone())));
     let mut feed = LogFeed::new(context, options, LogMerger::new(sources), followed);
     if let Some(since) = ended_since {
         // A client that resumes has not seen the last lines of replicas replaced in between. Agents
@@ -346,10 +433,42 @@ pub(crate) async fn job_logs(
     Ok(stream(feed, slot))
 }
 
-/// Tracks the replicas of a followed job.
-struct FollowedJob {
-    id: JobId,
-    selector: LogSelector,
+/// The jobs whose new replicas are followed.
+pub(super) enum FollowTarget {
+    Job(JobId, LogSelector),
+    Scope(Arc<LogScope>),
+}
+
+impl FollowTarget {
+    fn allocations<'s>(&self, state: &'s ClusterState) -> Vec<&'s Arc<Allocation>> {
+        match self {
+            Self::Job(id, _) => state.allocs_of(id).collect(),
+            Self::Scope(scope) => scope.allocations(state),
+        }
+    }
+
+    fn readable(&self, state: &ClusterState) -> BTreeSet<AllocId> {
+        let all = self.allocations(state).into_iter();
+        all.filter(|alloc| alloc.status != AllocStatus::Lost).map(|alloc| alloc.id).collect()
+    }
+
+    /// Whether one of its allocations is read.
+    fn selects(&self, state: &ClusterState, alloc: &Allocation) -> bool {
+        let Self::Job(id, selector) = self else { return true };
+        state.job(id).is_some_and(|job| selector.matches(job, alloc))
+    }
+
+    fn expects_more(&self, state: &ClusterState) -> bool {
+        match self {
+            Self::Job(id, selector) => state.job(id).is_some_and(|job| selector.expects_more(job)),
+            Self::Scope(scope) => scope.expects_more(state),
+        }
+    }
+}
+
+/// Tracks the replicas of followed jobs.
+pub(super) struct FollowedJobs {
+    target: FollowTarget,
     /// Allocations that are being read, or need not be. Excludes those on lost nodes: they may come
     /// back.
     known: BTreeSet<AllocId>,
@@ -357,26 +476,19 @@ struct FollowedJob {
     newest: AllocId,
 }
 
-impl FollowedJob {
+impl FollowedJobs {
     /// Allocations that have already ended are not new to a client that follows.
-    fn new(state: &ClusterState, id: JobId, selector: LogSelector) -> Self {
-        let newest = state.allocs_of(&id).map(|alloc| alloc.id).max().unwrap_or(AllocId(0));
-        let known = Self::readable(state, &id);
-        Self { id, selector, known, newest }
-    }
-
-    fn readable(state: &ClusterState, id: &JobId) -> BTreeSet<AllocId> {
-        let there = state.allocs_of(id).filter(|alloc| alloc.status != AllocStatus::Lost);
-        there.map(|alloc| alloc.id).collect()
+    pub(super) fn new(state: &ClusterState, target: FollowTarget) -> Self {
+        let newest = target.allocations(state).iter().map(|alloc| alloc.id).max();
+        Self { known: target.readable(state), newest: newest.unwrap_or_default(), target }
     }
 
     /// Allocations that are new since the last check, even if they have already ended, and since
     /// when their lines are new.
     fn new_allocations(&mut self, state: &ClusterState) -> Vec<(Arc<Allocation>, Timestamp)> {
-        let there = Self::readable(state, &self.id);
+        let there = self.target.readable(state);
         let come = there.difference(&self.known).filter_map(|id| state.alloc(*id).cloned());
-        let job = state.job(&self.id);
-        let come = come.filter(|alloc| job.is_some_and(|job| self.selector.matches(job, alloc)));
+        let come = come.filter(|alloc| self.target.selects(state, alloc));
         let come = come.map(|alloc| {
             let is_back = alloc.id <= self.newest;
             let since = if is_back { alloc.changed_at } else { Timestamp(0) };
@@ -393,15 +505,15 @@ impl FollowedJob {
 type OpenFuture = BoxFuture<'static, (Arc<Allocation>, Result<SessionChannels, SessionError>)>;
 
 /// The stream of lines to one client.
-struct LogFeed {
+pub(super) struct LogFeed {
     context: Context,
     options: LogOptions,
     merge: LogMerger,
-    followed: Option<FollowedJob>,
+    followed: Option<FollowedJobs>,
     /// Sessions being opened, again or for the first time, without blocking the others.
     opening: FuturesUnordered<OpenFuture>,
     /// Allocations waiting for a free session, and since when they are read.
-    waiting: VecDeque<(Arc<Allocation>, Timestamp)>,
+    pub(super) waiting: VecDeque<(Arc<Allocation>, Timestamp)>,
     /// When the client connected.
     connected_at: u64,
 }
@@ -436,6 +548,7 @@ pub(super) fn ndjson_response<F: Future<Output = ()> + Send + 'static>(
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson")),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+        (HeaderName::from_static(COMPARISONS_HEADER), HeaderValue::from_static("true")),
     ];
     (headers, body).into_response()
 }
@@ -452,20 +565,22 @@ pub(super) fn encode<T: serde::Serialize>(lines: &[T]) -> Bytes {
 }
 
 impl LogFeed {
-    fn new(
+    pub(super) fn new(
         context: Context,
         options: LogOptions,
-        merge: LogMerger,
-        followed: Option<FollowedJob>,
+        mut merge: LogMerger,
+        followed: Option<FollowedJobs>,
     ) -> Self {
+        merge.checks = options.checks();
         let began = context.clock.now().0;
         let (opening, waiting) = (FuturesUnordered::new(), VecDeque::new());
         Self { context, options, merge, followed, opening, waiting, connected_at: began }
     }
 
-    async fn run(&mut self, chunks: &mpsc::Sender<Bytes>) {
+    pub(super) async fn run(&mut self, chunks: &mpsc::Sender<Bytes>) {
         let mut poll_timer = tokio::time::interval(POLL_INTERVAL);
         poll_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut was_full = false;
         loop {
             let lines = tokio::select! {
                 lines = self.merge.next(self.options.follow), if !self.merge.is_empty() => lines,
@@ -478,7 +593,9 @@ impl LogFeed {
                         return;
                     }
                     self.poll_replicas();
-                    continue;
+                    let is_full = !self.waiting.is_empty();
+                    let is_reported = std::mem::replace(&mut was_full, is_full);
+                    (is_full && !is_reported).then(|| vec![self.waiting_note()])
                 }
                 // All lines were sent, and no more will come.
                 else => return,
@@ -491,6 +608,15 @@ impl LogFeed {
         }
     }
 
+    fn waiting_note(&self) -> LogLine {
+        let note = format!(
+            "new lines of {} replicas are left out: at most {API_LOG_SOURCES_MAX} are followed at \
+             once; name fewer jobs, or one replica",
+            self.waiting.len()
+        );
+        LogLine { note: Some(note), ..LogLine::default() }
+    }
+
     fn state(&self) -> Arc<ClusterState> {
         self.context.consensus.views().borrow().state.clone()
     }
@@ -501,10 +627,9 @@ impl LogFeed {
         }
         let Some(followed) = &self.followed else { return true };
         let state = self.state();
-        let expects =
-            state.job(&followed.id).is_some_and(|job| followed.selector.expects_more(job));
+        let expects = followed.target.expects_more(&state);
         let known = |id: &AllocId| followed.known.contains(id);
-        !expects && FollowedJob::readable(&state, &followed.id).iter().all(known)
+        !expects && followed.target.readable(&state).iter().all(known)
     }
 
     /// Opens sessions for new replicas and for lost connections.
@@ -523,6 +648,7 @@ impl LogFeed {
             let request = options.request(&alloc, Vec::new());
             self.open(alloc, request);
         }
+        self.waiting.retain(|(alloc, _)| state.alloc(alloc.id).is_some());
         for (id, seen) in self.merge.take_lost() {
             let Some(alloc) = state.alloc(id).cloned() else {
                 self.merge.end(id, "the allocation has expired".to_owned());

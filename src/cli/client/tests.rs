@@ -13,7 +13,8 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::view::query::{Exec, JobLogs};
+use crate::view::logs::JobLogs;
+use crate::view::query::Exec;
 
 /// What each request had: method and path with query, and its key.
 type Seen = Arc<Mutex<Vec<(String, Option<String>)>>>;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::name::JobId;
+use crate::model::name::{JobId, ProjectName};
 use crate::output::escapes::styled;
 use crate::output::format::printable;
 use crate::view::allocation::LogLine;
@@ -31,12 +31,16 @@ impl LogFormatter {
 
     /// The line, with the line ending if it is whole.
     pub(crate) fn line(&mut self, line: &LogLine) -> String {
+        let is_first = self.prefix.first.is_none();
         self.prefix.observe(line);
         let stream = (line.id.clone(), line.task.clone(), line.stream.clone());
         let continues = self.unfinished.remove(&stream);
         let mut text = String::new();
         if !(continues && self.open.as_ref() == Some(&stream)) {
             text.push_str(self.end_line());
+            if line.gap && !is_first {
+                text.push_str("--\n");
+            }
             let prefix = self.prefix.of(line);
             text.push_str(&if self.terminal { printable(&prefix) } else { prefix });
             if continues {
@@ -65,13 +69,18 @@ impl LogFormatter {
 
     /// The name of the replica that a note is about.
     pub(crate) fn name(&self, line: &LogLine) -> String {
-        format!("{}.{}: ", self.prefix.job, line.index)
+        if line.id.is_empty() {
+            String::new()
+        } else {
+            format!("{}: ", self.prefix.replica_name(line))
+        }
     }
 }
 
 /// The prefix of each line: time, replica, allocation and task, where they are needed.
 pub(crate) struct LinePrefix {
-    pub(crate) job: JobId,
+    /// None if several jobs are read.
+    pub(crate) job: Option<JobId>,
     pub(crate) replica: bool,
     /// Whether several allocations of one replica are read.
     pub(crate) allocation: bool,
@@ -90,6 +99,15 @@ impl LinePrefix {
         self.replica |= !self.one && first != line.index;
     }
 
+    fn replica_name(&self, line: &LogLine) -> String {
+        let LogLine { project, job, index, .. } = line;
+        match &self.job {
+            Some(id) => format!("{id}.{index}"),
+            None if project == ProjectName::default().as_str() => format!("{job}.{index}"),
+            None => format!("{project}/{job}.{index}"),
+        }
+    }
+
     fn of(&self, line: &LogLine) -> String {
         let mut text = String::new();
         if self.time && !line.at.is_empty() {
@@ -97,16 +115,18 @@ impl LinePrefix {
         }
         let mut names = Vec::new();
         if self.replica || self.allocation {
-            names.push(format!("{}.{}", self.job, line.index));
+            names.push(self.replica_name(line));
         }
         if self.allocation {
             names.push(line.id.clone());
         }
-        if self.task {
+        // The only task of a job has its name.
+        if self.task && (self.job.is_some() || line.task != line.job) {
             names.push(line.task.clone());
         }
         if !names.is_empty() {
-            text.push_str(&format!("{} | ", names.join("/")));
+            let mark = if line.context { '-' } else { '|' };
+            text.push_str(&format!("{} {mark} ", names.join("/")));
         }
         text
     }
@@ -118,7 +138,7 @@ mod tests {
 
     fn prefix(copy: bool, task: bool) -> LinePrefix {
         LinePrefix {
-            job: "web".parse().unwrap(),
+            job: "web".parse().ok(),
             replica: copy,
             allocation: false,
             task,

@@ -1,4 +1,4 @@
-//! `orch logs`: prints the output of a job's replicas, merged by time, or that of one allocation.
+//! `orch logs`: prints the output of the replicas of jobs, merged by time, or that of one allocation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,12 +6,11 @@ use std::time::Duration;
 use clap::Args;
 
 use super::log_text::{LinePrefix, LogFormatter};
-use super::{access_log, status};
+use super::{access_log, log_stream, status};
 use crate::client::ApiCall;
-use crate::client::lines::ResponseLines;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::limits::LOG_TAIL_LINES_MAX;
+use crate::limits::{LOG_CONTEXT_LINES_MAX, LOG_PAGE_LINES_MAX, LOG_TAIL_LINES_MAX};
 use crate::model::name::{AllocId, JobId, TaskName};
 use crate::model::pattern::Pattern;
 use crate::output::format::printable;
@@ -20,7 +19,8 @@ use crate::since::Since;
 use crate::target::{ProjectFlag, ReplicaRef};
 use crate::view::access_log::ReadAccessLog;
 use crate::view::allocation::{AllocationStatus, LogLine};
-use crate::view::query::{AllocationLogs, JobLogs, Read};
+use crate::view::logs::{AllocationLogs, JobLogs, SearchLogs};
+use crate::view::query::Read;
 use crate::view::time::Time;
 
 /// Flags of `orch logs`.
@@ -36,14 +36,18 @@ use crate::view::time::Time;
   orch logs a17                    one allocation, running or not; for IDs: orch ps web --all
   orch logs web -f --grep 'err|warn' -i
                                    only matching lines, then new ones
-  orch logs --proxy web --where status=502
+  orch logs -p shop --grep r-4f2a  one request in all jobs of a project
+  orch logs web api --grep Exception -A 20
+                                   matches in two jobs, each with the next 20 lines
+  orch logs --proxy web --where 'status>=500'
                                    failed requests, from the access logs of all proxies
 If the job has several replicas, each line starts with the replica's name. --follow continues
 across restarts, moves to other nodes, and new versions.")]
 pub(crate) struct LogsArgs {
-    /// The job, or one of its replicas, for example web.2; or the ID of an allocation
+    /// Jobs; or one replica, for example web.2; or the ID of an allocation [default: all jobs of
+    /// --project]
     #[arg(value_name = "JOB[.N]|aN")]
-    target: ReplicaRef,
+    targets: Vec<ReplicaRef>,
     #[command(flatten)]
     project: ProjectFlag,
     /// Only replicas that run this version of the job, including ended ones
@@ -55,7 +59,8 @@ pub(crate) struct LogsArgs {
     /// Print new lines as they are written
     #[arg(long, short)]
     follow: bool,
-    /// Start with this number of lines from the end of each replica's output
+    /// Start with this number of lines from the end of each replica's output; with several jobs, of
+    /// all output together
     #[arg(long, short = 'n', value_name = "LINES", value_parser = clap::value_parser!(u32).range(0..=i64::from(LOG_TAIL_LINES_MAX)))]
     tail: Option<u32>,
     /// Only lines since this time: 10m (ago), 14:20, or a date with a time, for example
@@ -74,9 +79,19 @@ pub(crate) struct LogsArgs {
     /// Make --grep case-insensitive
     #[arg(long, short, requires = "grep")]
     ignore_case: bool,
-    /// Only lines in JSON or logfmt whose field has this value; repeat for more
+    /// Only lines whose field in JSON or logfmt has this value; also != < <= > >=, for example
+    /// 'level>=warn'; repeat for more
     #[arg(long = "where", value_name = "FIELD=VALUE")]
     fields: Vec<String>,
+    /// Also print this number of lines after each match
+    #[arg(long, short = 'A', value_name = "LINES", conflicts_with = "proxy")]
+    after_context: Option<u32>,
+    /// Also print this number of lines before each match
+    #[arg(long, short = 'B', value_name = "LINES", conflicts_with = "proxy")]
+    before_context: Option<u32>,
+    /// Also print this number of lines before and after each match
+    #[arg(long, short = 'C', value_name = "LINES", conflicts_with = "proxy")]
+    around: Option<u32>,
     /// Print the time before each line
     #[arg(long, short)]
     timestamps: bool,
@@ -93,26 +108,67 @@ const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(3);
 enum LogsTarget {
     Job(JobId),
     Allocation(AllocId),
+    /// These jobs; all of the project if there are none.
+    Several(Vec<JobId>),
 }
 
 impl LogsTarget {
     fn call(&self, query: &JobLogs) -> ApiCall {
-        let call = match self {
+        let JobLogs {
+            project,
+            follow,
+            tail,
+            since,
+            until,
+            task,
+            grep,
+            ignore_case,
+            r#where,
+            before,
+            after,
+            ..
+        } = query.clone();
+        match self {
             Self::Job(id) => ApiCall::get(["jobs", id.name.as_str(), "logs"])
                 .query(query)
                 .hint(format!("orch ps {id} --all")),
             Self::Allocation(id) => {
-                let JobLogs {
-                    follow, tail, since, until, task, grep, ignore_case, r#where, ..
-                } = query.clone();
-                let query =
-                    AllocationLogs { follow, tail, since, until, task, grep, ignore_case, r#where };
+                let query = AllocationLogs {
+                    follow,
+                    tail,
+                    since,
+                    until,
+                    task,
+                    grep,
+                    ignore_case,
+                    r#where,
+                    before,
+                    after,
+                };
                 ApiCall::get(["allocations", id.to_string().as_str(), "logs"])
                     .query(&query)
                     .hint("orch ps --all")
             }
-        };
-        call.streaming("application/x-ndjson")
+            Self::Several(jobs) => {
+                let job = jobs.iter().map(ToString::to_string).collect();
+                let query = SearchLogs {
+                    project,
+                    job,
+                    follow,
+                    last: tail,
+                    since,
+                    until,
+                    task,
+                    grep,
+                    ignore_case,
+                    r#where,
+                    before,
+                    after,
+                    ..SearchLogs::default()
+                };
+                ApiCall::get(["logs"]).query(&query)
+            }
+        }
     }
 }
 
@@ -122,11 +178,15 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
         time.map_err(|error| Failure::usage(format!("--{flag}: {error}")))
     };
     let (since, until) = (time("since", args.since)?, time("until", args.until)?);
+    let (before, after) = lines_around(&args)?;
+    let single = args.targets.first().filter(|_| args.targets.len() == 1);
     if args.proxy {
-        let id = args.target.job.id(&args.project)?;
+        let target =
+            single.ok_or_else(|| Failure::usage("--proxy reads one job; name exactly one"))?;
+        let id = target.job.id(&args.project)?;
         let query = ReadAccessLog {
             project: Some(id.project.to_string()),
-            index: args.target.index,
+            index: target.index,
             follow: args.follow,
             tail: args.tail,
             since: since.map(|since| since.to_string()),
@@ -138,14 +198,20 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
         };
         return access_log::run(&id, query, args.timestamps, context).await;
     }
-    let (source, prefix) = find(&args, context).await?;
+    let (source, prefix) = match single {
+        Some(target) => find(target, &args, context).await?,
+        None => several(&args)?,
+    };
     let mut text = LogFormatter::new(prefix, context.output.is_terminal());
     let mut query = JobLogs {
         project: match &source {
             LogsTarget::Job(id) => Some(id.project.to_string()),
-            LogsTarget::Allocation(_) => None,
+            LogsTarget::Several(jobs) if jobs.is_empty() => args.project.name(),
+            LogsTarget::Allocation(_) | LogsTarget::Several(_) => None,
         },
-        index: args.target.index,
+        index: single.and_then(|target| target.index),
+        before,
+        after,
         version: args.version,
         all: args.all,
         follow: args.follow,
@@ -161,35 +227,77 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
     let mut seen = LineDeduplicator::default();
     let began = Time(context.output.now).to_string();
     loop {
-        let mut lines = ResponseLines::of(context.client.send(source.call(&query)).await?);
-        let printed = print(&mut lines, &mut text, &mut seen, context).await;
+        let lines =
+            log_stream::open(source.call(&query), query.r#where.as_deref(), context).await?;
+        let printed =
+            log_stream::for_each(lines, |line| print(line, &mut text, &mut seen, context)).await;
         context.output.bytes(text.end_line().as_bytes())?;
-        match printed {
-            Err(failure) if failure.retryable && args.follow => {
-                note("connection lost; resuming");
-                // If no line of the tail has arrived yet, the whole tail is still to be printed.
-                let only_new = seen.not_before.is_some()
-                    || (query.tail.is_some() && (query.tail == Some(0) || !seen.last.is_empty()));
-                seen.on_reconnect(only_new.then(|| began.clone()));
-                let nothing_before = query.tail == Some(0);
-                if let Some(since) = seen.since().or(nothing_before.then(|| began.clone())) {
-                    // Allocations replaced before the start were not printed before either.
-                    query.ended_since = Some(since.clone().max(began.clone()));
-                    query.since = Some(since);
-                    query.tail = None;
-                }
-                tokio::time::sleep(Duration::from_millis(500)).await;
-            }
-            outcome => return outcome,
+        if !log_stream::should_resume(&printed, args.follow).await {
+            return printed;
+        }
+        // If no line of the tail has arrived yet, the whole tail is still to be printed.
+        let only_new = seen.not_before.is_some()
+            || (query.tail.is_some() && (query.tail == Some(0) || !seen.last.is_empty()));
+        seen.on_reconnect(only_new.then(|| began.clone()));
+        let nothing_before = query.tail == Some(0);
+        if let Some(since) = seen.since().or(nothing_before.then(|| began.clone())) {
+            // Allocations replaced before the start were not printed before either.
+            query.ended_since = Some(since.clone().max(began.clone()));
+            query.since = Some(since);
+            query.tail = None;
         }
     }
 }
 
+/// The numbers of lines before and after each match.
+fn lines_around(args: &LogsArgs) -> Result<(Option<u32>, Option<u32>), Failure> {
+    let (before, after) = (args.before_context.or(args.around), args.after_context.or(args.around));
+    match before.max(after) {
+        Some(_) if args.grep.is_none() && args.fields.is_empty() => {
+            Err(Failure::usage("-A, -B and -C print lines around matches; add --grep or --where"))
+        }
+        Some(lines) if lines > LOG_CONTEXT_LINES_MAX => {
+            Err(Failure::usage(format!("-A, -B and -C must be at most {LOG_CONTEXT_LINES_MAX}")))
+        }
+        _ => Ok((before, after)),
+    }
+}
+
+/// Several jobs or a whole project, and the prefix of their lines.
+fn several(args: &LogsArgs) -> Result<(LogsTarget, LinePrefix), Failure> {
+    if args.targets.is_empty() && args.project.explicit().is_none() {
+        let what = "JOB missing; name one or more jobs, or a whole project with --project";
+        return Err(Failure::usage(what).hint("orch logs -p default"));
+    }
+    if args.version.is_some() || args.targets.iter().any(|target| target.index.is_some()) {
+        return Err(Failure::usage("--version and JOB.N apply to one job; name exactly one"));
+    }
+    if args.tail > Some(LOG_PAGE_LINES_MAX) {
+        let what = format!("--tail must be at most {LOG_PAGE_LINES_MAX} with several jobs");
+        return Err(Failure::usage(what));
+    }
+    let jobs = args.targets.iter().map(|target| target.job.id(&args.project));
+    let prefix = LinePrefix {
+        job: None,
+        replica: true,
+        allocation: args.all,
+        task: args.task.is_none(),
+        time: args.timestamps,
+        one: false,
+        first: None,
+    };
+    Ok((LogsTarget::Several(jobs.collect::<Result<_, _>>()?), prefix))
+}
+
 /// The job, or the allocation if there is no job of that name; and the prefix of its lines.
-async fn find(args: &LogsArgs, context: &Context) -> Result<(LogsTarget, LinePrefix), Failure> {
-    let id = args.target.job.id(&args.project)?;
+async fn find(
+    target: &ReplicaRef,
+    args: &LogsArgs,
+    context: &Context,
+) -> Result<(LogsTarget, LinePrefix), Failure> {
+    let id = target.job.id(&args.project)?;
     let one_task = args.task.is_some();
-    let alloc = id.name.as_str().parse::<AllocId>().ok().filter(|_| args.target.index.is_none());
+    let alloc = id.name.as_str().parse::<AllocId>().ok().filter(|_| target.index.is_none());
     let missing = match (status::fetch(&id, context).await, alloc) {
         (Ok(status), _) => {
             let tasks = status.spec.get("tasks").and_then(|tasks| tasks.as_object());
@@ -198,15 +306,15 @@ async fn find(args: &LogsArgs, context: &Context) -> Result<(LogsTarget, LinePre
                     || status.row.r#type == "system"
                     || status.allocations.iter().any(|copy| copy.index > 0));
             let prefix = LinePrefix {
-                job: id.clone(),
-                replica: args.target.index.is_none() && several,
+                job: Some(id.clone()),
+                replica: target.index.is_none() && several,
                 allocation: args.all,
                 // The steps of a run print one after the other.
                 task: !one_task
                     && (tasks.is_some_and(|tasks| tasks.len() > 1)
                         || status.row.r#type == "workflow"),
                 time: args.timestamps,
-                one: args.target.index.is_some(),
+                one: target.index.is_some(),
                 first: None,
             };
             return Ok((LogsTarget::Job(id), prefix));
@@ -214,10 +322,10 @@ async fn find(args: &LogsArgs, context: &Context) -> Result<(LogsTarget, LinePre
         (Err(failure), Some(alloc)) if failure.exit == Exit::NOT_FOUND => alloc,
         (Err(failure), None) if failure.exit == Exit::NOT_FOUND && !args.follow => {
             // Nodes may still have the output of a job that was deleted.
-            let copy = args.target.index.is_none();
+            let copy = target.index.is_none();
             let (allocation, task, time) = (args.all, false, args.timestamps);
             let prefix = LinePrefix {
-                job: id.clone(),
+                job: Some(id.clone()),
                 replica: copy,
                 allocation,
                 task,
@@ -242,7 +350,7 @@ async fn find(args: &LogsArgs, context: &Context) -> Result<(LogsTarget, LinePre
         Err(failure) => return Err(failure),
     };
     let prefix = LinePrefix {
-        job: id,
+        job: Some(id),
         replica: false,
         allocation: false,
         task: !one_task && tasks > 1,
@@ -282,8 +390,7 @@ async fn read_last(
     context: &Context,
 ) -> Vec<String> {
     let read = async {
-        let call = source.call(query);
-        let mut lines = ResponseLines::of(context.client.send(call).await?);
+        let mut lines = log_stream::open(source.call(query), None, context).await?;
         let mut last = Vec::new();
         while let Some(text) = lines.next().await? {
             match serde_json::from_str::<LogLine>(&text) {
@@ -300,35 +407,26 @@ async fn read_last(
     last
 }
 
-async fn print(
-    lines: &mut ResponseLines,
+/// Prints a line or a note; an error is returned instead.
+fn print(
+    line: LogLine,
     shown: &mut LogFormatter,
     seen: &mut LineDeduplicator,
     context: &Context,
-) -> Outcome {
-    let mut exit = Exit::DONE;
-    while let Some(text) = lines.next().await? {
-        if text.is_empty() {
-            continue;
+) -> Result<Option<String>, Failure> {
+    if line.error.is_some() || line.note.is_some() {
+        context.output.bytes(shown.end_line().as_bytes())?;
+        if let Some(text) = &line.note {
+            note(&printable(&format!("{}{text}", shown.name(&line))));
         }
-        let line: LogLine = serde_json::from_str(&text)
-            .map_err(|error| Failure::failed(format!("invalid log line: {error}")))?;
-        if let Some(error) = &line.error {
-            context.output.bytes(shown.end_line().as_bytes())?;
-            note(&format!("error: {}", printable(error)));
-            exit = Exit::FAILED;
-        } else if let Some(text) = &line.note {
-            context.output.bytes(shown.end_line().as_bytes())?;
-            note(&format!("{}{}", shown.name(&line), printable(text)));
-        } else if !seen.is_new(&line) {
-            continue;
-        } else if context.output.is_text() {
+    } else if seen.is_new(&line) {
+        if context.output.is_text() {
             context.output.bytes(shown.line(&line).as_bytes())?;
         } else {
             context.output.item(&line, String::new)?;
         }
     }
-    Ok(exit)
+    Ok(line.error)
 }
 
 type Stream = (String, String, String);

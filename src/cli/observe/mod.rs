@@ -8,6 +8,7 @@ pub(crate) mod exec;
 pub(crate) mod graph;
 pub(crate) mod history;
 pub(crate) mod inspect;
+mod log_stream;
 pub(crate) mod log_text;
 pub(crate) mod logs;
 pub(crate) mod port_forward;

@@ -135,3 +135,13 @@ pub const LOG_SEARCHES_MAX: usize = 2;
 pub const LOG_SEARCH_TIMEOUT_MS: u64 = 30_000;
 /// Conditions for fields of log lines in one request.
 pub const LOG_CONDITIONS_MAX: usize = 16;
+/// Lines before, and lines after, a match of `orch logs`.
+pub const LOG_CONTEXT_LINES_MAX: u32 = 1000;
+/// Bytes of a log line that are matched as a whole, and of the lines shown before a match.
+pub const LOG_MATCH_BYTES_MAX: usize = 1 << 20;
+/// Allocations that one search in the logs of several jobs reads.
+pub const LOG_SEARCH_ALLOCATIONS_MAX: usize = 2000;
+/// Lines of `first` and `last` in `/v1/logs`, and of `orch logs --tail` with several jobs.
+pub const LOG_PAGE_LINES_MAX: u32 = 5000;
+/// Bytes of log lines that a server sorts for one request.
+pub const LOG_PAGE_BYTES_MAX: usize = 16 << 20;

@@ -14,7 +14,7 @@ use super::files::{self, AccessLogFile};
 use super::queue::DROPPED_PREFIX;
 use super::time_of;
 use crate::limits::LOG_FILE_LINE_BYTES_MAX;
-use crate::model::log_fields::field_matches;
+use crate::model::log_match::{FieldCondition, line_matches};
 use crate::model::pattern::Pattern;
 use crate::rpc::v1::{AccessLogCursor, AccessLogEntry, AccessLogPage, AccessLogQuery, LogsRequest};
 
@@ -31,9 +31,10 @@ pub(super) fn page(root: &Path, query: &AccessLogQuery) -> io::Result<AccessLogP
     let directory = files::directory(root, &query.project, &query.job)?;
     let filter = query.filter.clone().unwrap_or_default();
     let pattern = Pattern::new(&filter.grep, filter.ignore_case).map_err(io::Error::other)?;
+    let conditions = filter.conditions().map_err(io::Error::other)?;
     let files = files::list(&directory)?;
     let size = files.last().map_or(0, |file| file.end);
-    let scan = PageScan { directory, files, filter, pattern, began: Instant::now() };
+    let scan = PageScan { directory, files, filter, pattern, conditions, began: Instant::now() };
     let mut cursor = match query.cursor {
         // The log was deleted, and has begun again.
         Some(cursor) if cursor.offset > size => AccessLogCursor::default(),
@@ -51,7 +52,7 @@ pub(super) fn page(root: &Path, query: &AccessLogQuery) -> io::Result<AccessLogP
     } else {
         cursor.offset = scan.forward(cursor.offset..end, query.max_bytes as usize, &mut page)?;
     }
-    Ok(AccessLogPage { cursor: Some(cursor), ..page })
+    Ok(AccessLogPage { cursor: Some(cursor), confirmed: scan.filter.confirm, ..page })
 }
 
 struct PageScan {
@@ -59,6 +60,7 @@ struct PageScan {
     files: Vec<AccessLogFile>,
     filter: LogsRequest,
     pattern: Pattern,
+    conditions: Vec<FieldCondition>,
     began: Instant,
 }
 
@@ -88,15 +90,14 @@ impl PageScan {
     /// The entry of a whole line that is selected. Counts of dropped lines are selected by time alone.
     fn select(&self, line: &[u8], offset: u64) -> Option<AccessLogEntry> {
         let line = line.strip_suffix(b"\n")?;
-        let LogsRequest { since, until, fields, .. } = &self.filter;
+        let LogsRequest { since, until, .. } = &self.filter;
         let at = time_of(line).filter(|at| at >= since && (*until == 0 || at <= until))?;
         if let Some(rest) = line.strip_prefix(DROPPED_PREFIX.as_bytes()) {
             let (count, _) = std::str::from_utf8(rest).ok()?.split_once(',')?;
             let text = format!("{count} lines were dropped: the disk was too slow or not writable");
             return Some(AccessLogEntry { at, offset, text: text.into(), gap: true });
         }
-        let is_match = self.pattern.is_match(line)
-            && fields.iter().all(|field| field_matches(line, &field.name, &field.value));
+        let is_match = line_matches(line, Some(&self.pattern), &self.conditions);
         is_match.then(|| AccessLogEntry { at, offset, text: line.to_vec().into(), gap: false })
     }
 

@@ -2,7 +2,8 @@
 
 use orch::agent::measurements;
 use orch::limits::SCRAPE_SERIES_MAX;
-use orch::model::log_fields::field_matches;
+use orch::model::log_fields::LogLevel;
+use orch::model::log_match::{FieldCondition, line_matches};
 use orch::series::{SampleBatch, SeriesSet};
 
 /// What it is, is chosen by the first byte.
@@ -34,8 +35,15 @@ pub fn feed(data: &[u8]) {
             assert_eq!(format!("{again:?}"), format!("{found:?}"));
         }
         _ => {
-            field_matches(data, "level", "error");
-            field_matches(data, "request.id", "7");
+            LogLevel::of_line(data);
+            let text = String::from_utf8_lossy(data);
+            for list in ["level>=warn,request.id=7,took>1s", text.lines().next().unwrap_or("")] {
+                for condition in FieldCondition::parse_list(list).unwrap_or_default() {
+                    let sent: FieldCondition = condition.to_string().parse().expect("it parses");
+                    assert_eq!(format!("{sent:?}"), format!("{condition:?}"));
+                    line_matches(data, None, &[sent]);
+                }
+            }
         }
     }
 }

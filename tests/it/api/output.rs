@@ -140,3 +140,19 @@ async fn nodes_that_are_gone_are_named() {
     assert!(detail.contains("none of a removed node"), "{detail}");
     api.get("/v1/allocations/a9/logs").await.problem(404, "not_found");
 }
+
+#[tokio::test]
+async fn a_search_reads_more_replicas_than_can_be_merged_at_once() {
+    let mut api = TestApi::start().await;
+    api.node("n1").await;
+    let job = "job: web\nreplicas: 70\nimage: nginx:1\nresources: { cpu: 0.05, memory: 32Mi }\n";
+    api.submit(job).await.ok();
+    api.plan().await;
+    api.all_run().await;
+    // These agents don't confirm the comparison.
+    let end = Frame::Exit(Exit { code: 0 });
+    let (lines, asked) = read(&mut api, "/v1/logs?where=level!=info", end).await;
+    assert_eq!((asked.len(), lines.len()), (70, 21));
+    assert!(lines[0]["error"].as_str().unwrap().contains("too old"), "{lines:?}");
+    assert_eq!(lines[20]["error"], "output of 50 more allocations is missing");
+}

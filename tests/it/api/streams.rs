@@ -33,8 +33,7 @@ async fn print(opened: &Opened, lines: &[(u64, &str)]) {
             stderr: *at % 2 == 1,
             text: text.to_string().into_bytes().into(),
             task: "web".into(),
-            more: false,
-            gap: false,
+            ..LogLine::default()
         })
         .collect();
     opened.feed.send(frame(Frame::Logs(LogLines { lines }))).await.unwrap();

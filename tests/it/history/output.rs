@@ -49,6 +49,7 @@ fn output_outlives_containers_and_jobs() {
     assert_eq!(logs(&["--since", "1h", "--where", "level=error"]).len(), 1);
     assert_eq!(logs(&["--since", "1h", "--where", "level=info", "--where", "n=2"]).len(), 1);
     assert_eq!(logs(&["--since", "1h", "--grep", "^sec"]), ["web.0 | second"]);
+    cluster.orch(&["logs", "-p", "default", "--grep", "^sec"]).ok().says(&["web.0 | second"]);
     cluster.orch(&["logs", "web", "--since", "2h", "--until", "1h"]).code(3);
     cluster
         .orch(&["logs", "web", "--where", "level"])

@@ -3,6 +3,7 @@
 mod commands;
 mod ended;
 mod files;
+mod log_search;
 mod logs;
 mod ports;
 mod terminal;

@@ -39,6 +39,10 @@ fn the_access_logs_of_all_proxies_are_searched_and_followed() {
     };
     assert_eq!(paths(&["web", "--where", "status=404"]), ["/first", "/second", "/third"]);
     assert_eq!(paths(&["web", "--tail", "1"]), ["/second", "/third"]);
+    assert_eq!(
+        paths(&["web", "--where", "status>=404,status<405"]),
+        ["/first", "/second", "/third"]
+    );
     assert_eq!(paths(&["web.0", "--grep", "/FIRST", "-i"]), ["/first"]);
     assert!(paths(&["web.1"]).is_empty());
 

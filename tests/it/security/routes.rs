@@ -100,6 +100,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/config/history/{path}",
             "GET /v1/jobs/{name}/access-log",
             "GET /v1/jobs/{name}/logs",
+            "GET /v1/logs",
             "GET /v1/runs/{id}/artifacts",
             "GET /v1/runs/{id}/artifacts/download",
             "GET /v1/secrets",
