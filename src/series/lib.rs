@@ -22,6 +22,7 @@ pub mod names;
 mod pattern;
 mod points;
 pub mod promql;
+pub mod re2;
 mod select;
 mod store;
 mod downsample;

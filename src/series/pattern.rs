@@ -4,6 +4,7 @@ use regex::{Captures, Regex, RegexBuilder};
 use regex_syntax::ast::{self, Ast, ClassSetItem, Flag, Visitor};
 
 use super::budget::{BudgetError, QueryBudget};
+use super::re2::GROWTH;
 use crate::limits::{
     QUERY_FOLDED_CLASSES_MAX, SERIES_PATTERN_BYTES_MAX, SERIES_PATTERN_MEMORY_BYTES_MAX,
     SERIES_PATTERN_STEPS_MAX,
@@ -29,8 +30,9 @@ pub(crate) struct LabelPattern {
 }
 
 impl LabelPattern {
+    /// From the syntax of `regex`, to which `re2` translates and which servers send each other.
     pub(crate) fn new(text: &str) -> Result<Self, String> {
-        if text.len() > SERIES_PATTERN_BYTES_MAX {
+        if text.len() > GROWTH * SERIES_PATTERN_BYTES_MAX {
             return Err(format!("the pattern has more than {SERIES_PATTERN_BYTES_MAX} bytes"));
         }
         let whole = format!("^(?s:{text})$");

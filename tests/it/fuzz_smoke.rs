@@ -333,6 +333,7 @@ fn questions_in_promql() {
         "sum by (job) (rate(requests_total{job=~\"w.*\"}[1m] offset 15s))",
         "histogram_quantile(0.9, rate(seconds_bucket[1m])) > bool 0.05 or up",
         "max_over_time((requests_total / on (job) group_left up)[1m:15s]) ^ -2",
+        r"up{job=~`{a}[]\w-.[:alpha:]]{1,2}\Q.\E\101\x{41}\p{^L}\b`}",
         "topk(2, label_replace({__name__=~\"up|requests_total\"}, \"a\", \"$1\", \"job\", \"(.*)\"))",
         "# what's up\nup{job=`\\``}or(up[60] offset -1e3)",
     ];

@@ -14,6 +14,7 @@ use super::selections::conditions;
 use super::{histogram, range};
 use crate::labels::{Labels, NAME};
 use crate::pattern::LabelPattern;
+use crate::re2;
 use crate::select::MatchKind;
 
 /// The functions are in groups, so that a level of nesting takes little stack also without optimization.
@@ -180,7 +181,8 @@ fn label_replace(
     lines: Vec<StepSeries>,
     [to, replacement, from, pattern]: [&str; 4],
 ) -> Result<Vec<StepSeries>, QueryError> {
-    let pattern = LabelPattern::new(pattern)
+    let pattern = re2::translate(pattern)
+        .and_then(|pattern| LabelPattern::new(&pattern))
         .map_err(|why| QueryError::Invalid(format!("label_replace(): {why}")))?;
     eval.budget().reserve(pattern.bytes() + pattern.group_bytes())?;
     let references = replacement.matches('$').count();

@@ -161,8 +161,8 @@ impl Query {
     /// # Errors
     /// It is invalid, or the budget is used up.
     pub fn parse_within(text: &str, budget: &QueryBudget) -> Result<Self, QueryError> {
-        guard::check(text, budget)?;
-        promql_parser::parser::parse(text).map(Self).map_err(|error| guard::invalid(&error))
+        let text = guard::check(text, budget)?;
+        promql_parser::parser::parse(&text).map(Self).map_err(|error| guard::invalid(&error))
     }
 
     /// The selections that it needs, by their text.

@@ -181,7 +181,7 @@ fn all_parts_of_a_query_share_one_budget() {
         "count_over_time(a_total[1d:1s])".to_owned(),
         format!("label_join({long}, 'm', ''{})", ",'l'".repeat(200)),
         format!("g{{{}}}", "n=~'1',".repeat(10)),
-        r"g{n=~'\\w{10}'}".to_owned(),
+        r"g{n=~'\\pL{10}'}".to_owned(),
         format!("label_replace(g, 'a', '', 'n', '{}')", "(.)".repeat(100)),
     ] {
         assert_eq!(failure(&text), Some(BudgetError::Memory.into()), "{text}");
@@ -214,6 +214,18 @@ fn labels_do_not_grow_without_bound() {
 }
 
 #[test]
+fn patterns_have_go_s_syntax() {
+    for (text, count) in [
+        (r#"a_total{x!="ä`",n=~"1|/api/{id}",x=~'[\\w-.]+'}"#, 1),
+        (r"a_total{n!~`\Q.\E|'`,n=~`\d`}", 2),
+        ("a_total # it's `\n{n=~`\\d`}", 2),
+        (r"label_replace(g, 'x', 'y', 'n', `{id}|[\d-.]`) and a_total", 1),
+    ] {
+        assert_eq!(ask(&format!("count({text})")), format!("{{}} {count}"), "{text}");
+    }
+}
+
+#[test]
 fn patterns_that_take_long_to_compile_are_refused() {
     let selector = |pattern: &str| format!("g{{n=~'{}'}}", pattern.replace('\\', "\\\\"));
     let many = |class: &str| class.repeat(QUERY_FOLDED_CLASSES_MAX + 1);
@@ -222,7 +234,7 @@ fn patterns_that_take_long_to_compile_are_refused() {
         selector(&format!("(?i:{})", many(r"[\x00-\x{10ffff}]"))),
         selector(&format!("(?i){}", many(r"[a\S]"))),
         many(&format!("{} or ", selector("(?i)[ä-ü]"))) + "g",
-        format!("label_replace(g, 'a', '', 'n', '(?i){}')", many("[[^a]b]")),
+        format!("label_replace(g, 'a', '', 'n', '(?i){}')", many("[[:^alpha:]b]")),
     ] {
         assert!(ask(&text).contains("classes beyond ASCII"), "{text}");
     }

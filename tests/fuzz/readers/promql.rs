@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use orch::series::promql::{Query, QueryData, QueryResult, QuerySteps};
-use orch::series::{QueryBudget, SampleBatch, SampleGroup, SeriesStore};
+use orch::series::{QueryBudget, SampleBatch, SampleGroup, SeriesStore, re2};
 use tempfile::TempDir;
 
 const START: i64 = 1_700_000_010_000;
@@ -37,6 +37,7 @@ static STORE: LazyLock<(TempDir, SeriesStore)> = LazyLock::new(|| {
 /// A question: it has an answer of the points in time that were asked for, or an error with a reason.
 pub fn feed(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
+    pattern(&text);
     if !text.contains(REPEAT) {
         return ask(&text);
     }
@@ -45,6 +46,16 @@ pub fn feed(data: &[u8]) {
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || ask(&text));
     if let Err(panic) = thread.expect("a thread").join() {
         std::panic::resume_unwind(panic);
+    }
+}
+
+/// The text as a regular expression: its translation is bounded, and valid if it is quoted.
+fn pattern(text: &str) {
+    if let Ok(translated) = re2::translate(text) {
+        assert!(translated.len() <= re2::GROWTH * text.len(), "{translated}");
+    }
+    if text.len() < 32 && !text.contains('`') && !text.contains(r"\E") {
+        Query::parse(&format!(r"up{{a=~`\Q{text}`}}")).expect("a literal is a pattern");
     }
 }
 

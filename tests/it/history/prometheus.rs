@@ -75,6 +75,7 @@ fn questions() -> Vec<String> {
         "load{instance=~\"n[12]\"}",
         "load{instance!~\"n1|n2\"}",
         "{__name__=~\"lo.*\"}",
+        r"load{instance=~`/{id}|[\w-.]1|\Qn.\E|\1562`}",
         "{job=\"db\",__name__=\"load\"}",
         "load{nothing=\"\"}",
         "load{job=~\".+\",instance=\"n3\"}",
