@@ -206,12 +206,20 @@ async fn run_agent(
         let task =
             GarbageCollector { env: env.clone(), events: events.clone(), owner, servers, wake };
         tracker.spawn(until_cancelled(down.clone(), task.run()));
+        let services = runtimes.service_dns.as_ref().map(ServiceDns::services).or_else(|| {
+            let servers = leader_link.known_servers();
+            let (services, following) =
+                service_dns::follow_without_dns(&env, &store, servers, down.clone());
+            tracker.spawn(following);
+            Some(services)
+        });
         let measure = MeasurementLoop {
             node: config.name.clone(),
             env: env.clone(),
             events: events.clone(),
             servers: leader_link.members(),
-            services: runtimes.service_dns.as_ref().map(ServiceDns::services),
+            services,
+            scrape_series: config.scrape_series as usize,
             own: service_dns::own_address(&config),
         };
         tracker.spawn(until_cancelled(down.clone(), measure.run()));

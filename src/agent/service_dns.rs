@@ -66,6 +66,21 @@ impl ServiceDns {
     }
 }
 
+/// A cache of all services for an agent without a DNS server, and what keeps it up to date until
+/// `stop`. Measurements name the destinations of connections with it.
+pub(super) fn follow_without_dns(
+    env: &Env,
+    store: &AgentStore,
+    servers: watch::Receiver<Vec<String>>,
+    stop: CancellationToken,
+) -> (Services, impl Future<Output = ()> + Send + 'static + use<>) {
+    let (net, clock) = (env.members.clone(), env.clock.clone());
+    let source = ServiceSource { net, clock, servers, file: store.dir().join(FILE) };
+    let services = Services::default();
+    services.load(&source.file);
+    (services.clone(), follow(source, services, stop))
+}
+
 /// The resolver that a task's container gets; none: the engine's.
 pub(super) fn resolver(dns: Option<&Dns>, order: &LaunchSpec) -> Option<ContainerResolver> {
     let options = &order.spec.options;

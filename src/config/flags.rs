@@ -17,6 +17,7 @@ use crate::auth;
 use crate::auth::secret::JoinSecretError;
 use crate::model::agent;
 use crate::model::certificate::AcmeConfig;
+use crate::model::limits::SCRAPE_SERIES_MAX;
 use crate::model::marathon;
 use crate::model::name::{NodeName, ServerName};
 use crate::model::proxy;
@@ -371,6 +372,10 @@ pub struct NodeFlags {
     /// most a tenth of the disk
     #[arg(long, env = "ORCH_LOGS_SIZE", value_name = "SIZE", default_value = "1Gi")]
     pub logs_size: ByteSize,
+    /// How many series a task's own metrics may have; a page with more is not read
+    #[arg(long, env = "ORCH_SCRAPE_SERIES", default_value_t = agent::Config::SCRAPE_SERIES)]
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=SCRAPE_SERIES_MAX as i64))]
+    pub scrape_series: u32,
     /// How much of the files that jobs fetch is kept for later starts
     #[arg(long, env = "ORCH_FETCH_CACHE_SIZE", value_name = "SIZE", default_value = "2Gi")]
     pub fetch_cache_size: ByteSize,
@@ -526,6 +531,7 @@ impl NodeFlags {
             },
             logs_keep: self.logs_keep,
             logs_size: self.logs_size.0,
+            scrape_series: self.scrape_series,
             fetch_cache_size: self.fetch_cache_size.0,
             image_gc_threshold: self.image_gc_threshold,
             legacy_domain: self.legacy_domain.clone().unwrap_or_default(),

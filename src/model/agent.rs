@@ -57,6 +57,8 @@ pub struct Config {
     pub logs_keep: Millis,
     /// Compressed bytes of output that are kept, if the job does not set it.
     pub logs_size: u64,
+    /// The most series of a task's own metrics.
+    pub scrape_series: u32,
     /// Bytes of fetched files that are kept for later starts.
     pub fetch_cache_size: u64,
     /// Unused images are removed while the engine's disk is fuller than this, in percent.
@@ -73,6 +75,8 @@ impl Config {
     pub const LOGS_KEEP: Millis = Millis(7 * 24 * 60 * 60 * 1000);
     /// The default of `logs_size`.
     pub const LOGS_SIZE: u64 = 1 << 30;
+    /// The default of `scrape_series`.
+    pub const SCRAPE_SERIES: u32 = 5000;
     /// The default of `fetch_cache_size`.
     pub const FETCH_CACHE_SIZE: u64 = 2 << 30;
     /// The default of `image_gc_threshold`.
@@ -103,6 +107,7 @@ impl Config {
             dns: DnsListen::None,
             logs_keep: Self::LOGS_KEEP,
             logs_size: Self::LOGS_SIZE,
+            scrape_series: Self::SCRAPE_SERIES,
             fetch_cache_size: Self::FETCH_CACHE_SIZE,
             image_gc_threshold: Self::IMAGE_GC_THRESHOLD,
             legacy_domain: LegacyDomain::default(),

@@ -173,6 +173,7 @@ impl StatusReporter {
                 *known = now;
                 is_new
             });
+            self.proxy.end_interval();
             let groups = groups(&self.proxy.metrics());
             let instance = self.config.name.to_string();
             outgoing.put(SampleBatch { at, instance, groups });
@@ -213,6 +214,11 @@ fn groups(measured: &ProxyMetrics) -> Vec<SampleGroup> {
         let all = service.times.last().map_or(0, |(_, count)| *count);
         group.add(names::PROXY_SECONDS_COUNT, all as f64);
         group.add(names::PROXY_SECONDS_SUM, service.time_sum);
+        for caller in &service.callers {
+            let ends = [("source", caller.source.as_str()), ("to", caller.to.as_str())];
+            group.add_with(names::PROXY_CALLERS, ends, f64::from(caller.open));
+            group.add_with(names::PROXY_CALLERS_CLOSED, ends, f64::from(caller.closed));
+        }
         for (class, count) in &service.refused {
             group.add_with(names::PROXY_REQUESTS, [("code", *class)], *count as f64);
         }

@@ -38,6 +38,16 @@ pub const JOB_RESTARTS: &str = "orch_job_restarts_total";
 pub const JOB_OOM_KILLS: &str = "orch_job_oom_kills_total";
 /// Open connections of a replica, by destination.
 pub const CONNECTIONS: &str = "orch_connections";
+/// Connections of a replica that have ended since the last measurement.
+pub const CLOSED: &str = "orch_connections_closed";
+/// 1 for each destination that is no job, with the address from which it sees the replica.
+pub const CONNECTION_SOURCE: &str = "orch_connections_source_info";
+/// Open connections through a proxy, by the addresses of both ends.
+pub const PROXY_CALLERS: &str = "orch_proxy_callers";
+/// Those of [`PROXY_CALLERS`] that have ended since the last measurement.
+pub const PROXY_CALLERS_CLOSED: &str = "orch_proxy_callers_closed";
+/// 1 for each of a job's own metrics, with its metadata.
+pub const METRIC_INFO: &str = "orch_metric_info";
 /// Connections of a replica in state `SYN_SENT`.
 pub const UNANSWERED: &str = "orch_connections_unanswered";
 /// Connections of a replica that were refused or abandoned.
@@ -224,6 +234,14 @@ pub const MEASURED: &[(&str, &str)] = &[
     ("node_uname_info", "1, with the host's name and kernel"),
     (ALLOCATION, "1 for each allocation that has not ended, with its node, version and state"),
     (CONNECTIONS, "Open connections, by the service or address to which they lead"),
+    (CLOSED, "Connections that have ended in the last 15 seconds"),
+    (
+        CONNECTION_SOURCE,
+        "1 for each address that is called, with the `source` address that it sees",
+    ),
+    (PROXY_CALLERS, "Open connections to the service through the proxy, by `source` and `to`"),
+    (PROXY_CALLERS_CLOSED, "Connections through the proxy that have ended in the last 15 seconds"),
+    (METRIC_INFO, "1 for each `metric` of the job's own, with its `type`, `help` and `unit`"),
     (FAILED, "Connections that were refused or given up"),
     (JOB_OOM_KILLS, "Kills for memory, over all placements of the job"),
     (JOB_RESTARTS, "Restarts, and reschedules after a failure, over all placements of the job"),
@@ -247,7 +265,16 @@ pub const MEASURED: &[(&str, &str)] = &[
     ("up", "1 if the task's own metrics could be read, otherwise 0"),
 ];
 
-/// `counter` or `gauge`, as Prometheus calls them.
+/// The histogram to which one of [`MEASURED`] belongs.
+pub fn histogram_of(name: &str) -> Option<&str> {
+    let base = ["_bucket", "_count", "_sum"].into_iter().find_map(|end| name.strip_suffix(end))?;
+    MEASURED.iter().any(|(other, _)| other.strip_suffix("_bucket") == Some(base)).then_some(base)
+}
+
+/// `counter`, `gauge` or `histogram`, as Prometheus calls them.
 pub fn kind(name: &str) -> &'static str {
+    if histogram_of(name).is_some() {
+        return "histogram";
+    }
     if name.ends_with("_total") { "counter" } else { "gauge" }
 }

@@ -14,7 +14,7 @@ pub struct MapReply {
     pub nodes: Vec<MapNode>,
     /// By project, job and number.
     pub replicas: Vec<MapReplica>,
-    /// Open connections between jobs.
+    /// Open and recent connections between jobs.
     pub connections: Vec<MapConnection>,
     /// Why data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -50,16 +50,23 @@ pub struct MapReplica {
 }
 
 /// The connections from the replicas of a job to one destination.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MapConnection {
-    /// The project of the connecting job.
+    /// The project of the connecting job; empty for `(proxy)`.
     pub project: String,
-    /// The connecting job.
+    /// The connecting job, or `(proxy)` for clients of proxies that are not known to be a job.
     pub job: String,
-    /// The destination: `PROJECT/JOB`, or an address outside of the cluster.
+    /// The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
+    /// behind a proxy is not known.
     pub to: String,
     /// Number of established connections.
     pub open: u64,
     /// Number of connection attempts that the destination has not answered yet.
     pub unanswered: u64,
+    /// Number of connections that were closed in the last minute; a lower bound for busy replicas.
+    #[serde(default)]
+    pub recent: u64,
+    /// Whether some of them pass through a proxy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub via_proxy: bool,
 }

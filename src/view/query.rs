@@ -129,6 +129,8 @@ pub struct PromQuery {
     pub time: Option<String>,
     /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
+    /// Maximum number of results [default: all].
+    pub limit: Option<usize>,
 }
 
 /// A range query in PromQL, with Prometheus' parameters.
@@ -145,6 +147,8 @@ pub struct PromRange {
     pub step: String,
     /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
+    /// Maximum number of results [default: all].
+    pub limit: Option<usize>,
 }
 
 /// Which series are listed, as Prometheus takes it.
@@ -160,6 +164,8 @@ pub struct PromSeries {
     pub end: Option<String>,
     /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
+    /// Maximum number of results [default: all].
+    pub limit: Option<usize>,
 }
 
 /// A page of a job's versions.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use super::series::SampleGroup;
+use super::series::names::{CLOSED, CONNECTION_SOURCE, CONNECTIONS, UNANSWERED};
 use super::sockets::{TcpSocketInfo, TcpState};
 use crate::limits::CONNECTION_PEERS_TRACKED;
 use crate::network::Services;
@@ -16,6 +18,8 @@ pub(super) struct NamespaceSockets {
     pub(super) sockets: Vec<TcpSocketInfo>,
     /// Their owners: one replica for all, or by inode.
     pub(super) owner: SocketOwnership,
+    /// The local addresses of its sockets so far, without loopback.
+    pub(super) addresses: BTreeSet<IpAddr>,
 }
 
 /// The replicas that own sockets, by index.
@@ -48,57 +52,102 @@ pub(super) struct ConnectionCount {
     pub(super) open: u32,
     /// In SYN_SENT: the peer has not answered yet.
     pub(super) connecting: u32,
+    /// Since the last round.
+    pub(super) closed: u32,
+    /// For a destination that is no job, and so may be a proxy: the address from which it sees these
+    /// connections come, and whether others share that address.
+    pub(super) source: Option<(IpAddr, bool)>,
 }
 
-/// The outgoing connections of each replica. `jobs` are the replicas' jobs, `own` is this host's
-/// address.
+impl ConnectionCount {
+    /// Adds its samples to those of its replica.
+    pub(super) fn add_to(&self, group: &mut SampleGroup, to: &str) {
+        group.add_with(CONNECTIONS, [("to", to)], f64::from(self.open));
+        for (name, count) in [(UNANSWERED, self.connecting), (CLOSED, self.closed)] {
+            if count > 0 {
+                group.add_with(name, [("to", to)], f64::from(count));
+            }
+        }
+        if let Some((source, shared)) = self.source {
+            let (source, shared) = (source.to_string(), shared.to_string());
+            let labels = [("to", to), ("source", source.as_str()), ("shared", shared.as_str())];
+            group.add_with(CONNECTION_SOURCE, labels, 1.0);
+        }
+    }
+}
+
+/// The outgoing connections of each replica. `jobs` are the replicas' jobs, `own` is the address at
+/// which others reach this host, `host` are all of its addresses.
 pub(super) fn connections(
     spaces: &[NamespaceSockets],
     jobs: &[String],
     services: Option<&Services>,
     own: Option<IpAddr>,
+    host: &BTreeSet<IpAddr>,
 ) -> BTreeMap<usize, BTreeMap<String, ConnectionCount>> {
-    let mut made: Vec<(usize, &TcpSocketInfo)> = Vec::new();
+    // Each with whether it is on the host's network.
+    let mut made: Vec<(usize, &TcpSocketInfo, bool)> = Vec::new();
     // Connections that a replica on this host has taken, by both ends.
     let mut taken: BTreeMap<(SocketAddr, SocketAddr), usize> = BTreeMap::new();
+    // Where replicas on this host listen: the other end of a closed connection may be unreported.
+    let mut listeners: BTreeMap<SocketAddr, usize> = BTreeMap::new();
     for space in spaces {
-        let listening = space.sockets.iter().filter(|socket| socket.phase == TcpState::Listening);
-        let listening: BTreeSet<u16> = listening.map(|socket| socket.local.port()).collect();
-        for socket in space.sockets.iter().filter(|socket| socket.phase != TcpState::Listening) {
+        let is_host = matches!(space.owner, SocketOwnership::Several(_));
+        let mut listening = BTreeSet::new();
+        // Also those that are closed by now.
+        for socket in space.sockets.iter().filter(|socket| socket.remote.ip().is_unspecified()) {
+            let (bound, port) = (socket.local.ip(), socket.local.port());
+            listening.insert(port);
             let Some(replica) = space.owner.of(socket) else { continue };
+            let addresses = if is_host { host } else { &space.addresses };
+            let addresses = addresses.iter().filter(|ip| bound.is_unspecified() || **ip == bound);
+            listeners.extend(addresses.map(|ip| (SocketAddr::new(*ip, port), replica)));
+        }
+        for socket in space.sockets.iter().filter(|socket| socket.remote.port() != 0) {
+            let Some(replica) = space.owner.of(socket) else { continue };
+            // Such as those of health checks.
+            let is_internal = !is_host
+                && (socket.remote.ip().is_loopback() || socket.remote.ip() == socket.local.ip());
             if listening.contains(&socket.local.port()) {
                 taken.insert((socket.remote, socket.local), replica);
-            } else {
-                made.push((replica, socket));
+            } else if !(is_internal && socket.phase == TcpState::Closed) {
+                made.push((replica, socket, is_host));
             }
         }
     }
-    // A port of this host has a service behind it also where it is called localhost.
+    // A port of this host has a service behind it under each of the host's addresses.
     let on_host = |to: SocketAddr| {
-        let own = own.filter(|_| to.ip().is_loopback())?;
+        let own = own.filter(|_| to.ip().is_loopback() || host.contains(&to.ip()))?;
         Some(SocketAddr::new(own, to.port()))
     };
-    let wanted = made.iter().flat_map(|(_, socket)| [Some(socket.remote), on_host(socket.remote)]);
+    let wanted =
+        made.iter().flat_map(|(_, socket, _)| [Some(socket.remote), on_host(socket.remote)]);
     let wanted: BTreeSet<SocketAddr> = wanted.flatten().collect();
     let known = services.map(|services| services.by_address(&wanted)).unwrap_or_default();
 
     let mut counts: BTreeMap<usize, BTreeMap<String, ConnectionCount>> = BTreeMap::new();
-    for (replica, socket) in made {
+    for (replica, socket, is_host) in made {
         let to = socket.remote;
-        let job = taken.get(&(socket.local, to)).and_then(|replica| jobs.get(*replica));
+        let job = taken.get(&(socket.local, to)).or_else(|| listeners.get(&to));
         let service = || known.get(&to).or_else(|| known.get(&on_host(to)?));
-        let name = job.or_else(service).cloned().unwrap_or_else(|| to.to_string());
+        let job = job.and_then(|replica| jobs.get(*replica)).or_else(service);
+        let name = job.cloned().unwrap_or_else(|| to.to_string());
         let known = counts.entry(replica).or_default();
-        let is_new = !known.contains_key(&name);
-        let name = if is_new && known.len() >= CONNECTION_PEERS_TRACKED {
-            OTHER_DESTINATIONS.to_owned()
-        } else {
-            name
-        };
+        let is_tracked = known.contains_key(&name) || known.len() < CONNECTION_PEERS_TRACKED;
+        let name = if is_tracked { name } else { OTHER_DESTINATIONS.to_owned() };
         let count = known.entry(name).or_default();
         match socket.phase {
             TcpState::Connecting => count.connecting += 1,
+            TcpState::Closed => count.closed += 1,
             TcpState::Open | TcpState::Listening => count.open += 1,
+        }
+        if is_tracked && job.is_none() {
+            // What leaves the host is masqueraded.
+            count.source = if is_host || host.contains(&to.ip()) {
+                Some((socket.local.ip(), is_host))
+            } else {
+                own.map(|own| (own, true))
+            };
         }
     }
     counts
@@ -136,6 +185,7 @@ mod tests {
             ..v1::Services::default()
         });
         let web = NamespaceSockets {
+            addresses: BTreeSet::new(),
             owner: SocketOwnership::One(0),
             sockets: vec![
                 socket(TcpState::Listening, "0.0.0.0:80", "0.0.0.0:0", 0),
@@ -148,6 +198,7 @@ mod tests {
             ],
         };
         let db = NamespaceSockets {
+            addresses: BTreeSet::new(),
             owner: SocketOwnership::One(1),
             sockets: vec![
                 socket(TcpState::Listening, "0.0.0.0:5432", "0.0.0.0:0", 0),
@@ -155,6 +206,7 @@ mod tests {
             ],
         };
         let host = NamespaceSockets {
+            addresses: BTreeSet::new(),
             owner: SocketOwnership::Several([(8, 2)].into()),
             sockets: vec![
                 socket(TcpState::Open, "127.0.0.1:40000", "127.0.0.1:25000", 8),
@@ -164,10 +216,14 @@ mod tests {
         };
         let jobs = ["shop/web", "shop/db", "shop/batch"].map(str::to_owned);
         let own = Some("10.0.0.9".parse().unwrap());
-        let found = connections(&[web, db, host], &jobs, Some(&services), own);
-        let count = |open, asking| ConnectionCount { open, connecting: asking };
+        let found = connections(&[web, db, host], &jobs, Some(&services), own, &BTreeSet::new());
+        let count =
+            |open, asking| ConnectionCount { open, connecting: asking, ..Default::default() };
         let web = [
-            ("192.0.2.7:5432".to_owned(), count(0, 1)),
+            (
+                "192.0.2.7:5432".to_owned(),
+                ConnectionCount { source: own.map(|own| (own, true)), ..count(0, 1) },
+            ),
             ("shop/cart".to_owned(), count(2, 0)),
             ("shop/db".to_owned(), count(1, 0)),
         ];
@@ -181,9 +237,59 @@ mod tests {
             socket(TcpState::Open, "10.0.0.1:1000", &format!("192.0.2.1:{}", port + 1), 1)
         };
         let sockets: Vec<_> = (0..CONNECTION_PEERS_TRACKED + 10).map(to).collect();
-        let space = NamespaceSockets { owner: SocketOwnership::One(0), sockets };
-        let found = connections(&[space], &["a/b".to_owned()], None, None);
+        let space = NamespaceSockets {
+            addresses: BTreeSet::new(),
+            owner: SocketOwnership::One(0),
+            sockets,
+        };
+        let found = connections(&[space], &["a/b".to_owned()], None, None, &BTreeSet::new());
         assert_eq!(found[&0].len(), CONNECTION_PEERS_TRACKED + 1);
-        assert_eq!(found[&0][OTHER_DESTINATIONS], ConnectionCount { open: 10, connecting: 0 });
+        assert_eq!(
+            found[&0][OTHER_DESTINATIONS],
+            ConnectionCount { open: 10, ..Default::default() }
+        );
+    }
+
+    #[test]
+    fn closed_connections_lead_to_those_that_listen() {
+        let ip = |last: u8| IpAddr::from([172, 17, 0, last]);
+        let closed = |local: &str, remote: &str| socket(TcpState::Closed, local, remote, 0);
+        let front = NamespaceSockets {
+            owner: SocketOwnership::One(0),
+            addresses: [ip(2)].into(),
+            sockets: vec![
+                closed("172.17.0.2:40000", "172.17.0.3:8080"),
+                closed("172.17.0.2:40001", "172.17.0.3:8080"),
+                closed("172.17.0.2:40002", "172.17.0.1:9000"),
+                closed("172.17.0.2:40003", "172.17.0.1:80"),
+                // A health check, an aborted connection, and the caller of a listener that is gone.
+                closed("127.0.0.1:40004", "127.0.0.1:9000"),
+                closed("0.0.0.0:40005", "172.17.0.3:0"),
+                closed("0.0.0.0:81", "0.0.0.0:0"),
+                closed("172.17.0.2:81", "172.17.0.9:50000"),
+            ],
+        };
+        let search = NamespaceSockets {
+            owner: SocketOwnership::One(1),
+            addresses: [ip(3)].into(),
+            sockets: vec![socket(TcpState::Listening, "[::]:8080", "[::]:0", 1)],
+        };
+        let host = NamespaceSockets {
+            owner: SocketOwnership::Several([(2, 2)].into()),
+            addresses: BTreeSet::new(),
+            sockets: vec![socket(TcpState::Listening, "0.0.0.0:9000", "0.0.0.0:0", 2)],
+        };
+        let jobs = ["a/front", "a/search", "a/process"].map(str::to_owned);
+        let found = connections(&[front, search, host], &jobs, None, None, &[ip(1)].into());
+        let found: Vec<_> =
+            found[&0].iter().map(|(to, count)| (to.as_str(), count.closed, count.source)).collect();
+        assert_eq!(
+            found,
+            [
+                ("172.17.0.1:80", 1, Some((ip(2), false))),
+                ("a/process", 1, None),
+                ("a/search", 2, None)
+            ]
+        );
     }
 }

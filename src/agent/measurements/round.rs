@@ -1,6 +1,6 @@
 //! One round of measurements at each point of the grid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
@@ -15,9 +15,9 @@ use super::connections::connections;
 use super::host::{self, HostReader};
 use super::netns::{NamespaceCache, ReplicaNetwork, TcpCounters};
 use super::open_files;
-use super::scrape::scrape;
+use super::scrape::{gather_metadata, scrape};
 use super::send::MeasurementQueue;
-use super::series::names::{CONNECTIONS, FAILED, RESTARTS, UNANSWERED};
+use super::series::names::{FAILED, RESTARTS};
 use super::series::{GRID_MS, SampleBatch, SampleGroup};
 use super::target::MeasureTarget;
 use super::task_history::TaskHistory;
@@ -47,6 +47,8 @@ pub(crate) struct MeasurementLoop {
     pub(crate) services: Option<Services>,
     /// This host's address.
     pub(crate) own: Option<IpAddr>,
+    /// The most series of a task's own metrics.
+    pub(crate) scrape_series: usize,
 }
 
 impl MeasurementLoop {
@@ -72,7 +74,8 @@ impl MeasurementLoop {
                 let groups = own_reader.read(&seen, services.as_ref(), own, at / 1000);
                 (own_reader, groups)
             });
-            let (read, pages) = tokio::join!(read, join_all(targets.iter().map(scrape)));
+            let pages = join_all(targets.iter().map(|target| scrape(target, self.scrape_series)));
+            let (read, pages) = tokio::join!(read, pages);
             let Ok((back, mut groups)) = read else { continue };
             reader = Some(back);
             for (target, page) in targets.iter().zip(pages) {
@@ -88,6 +91,7 @@ impl MeasurementLoop {
                     Err(_) => {}
                 }
             }
+            gather_metadata(&mut groups);
             outgoing.put(SampleBatch { at, instance: self.node.to_string(), groups });
         }
     }
@@ -190,15 +194,12 @@ impl KernelReader {
         }
         let spaces = self.namespaces.read(&networks, &on_host);
         let jobs = targets.iter().map(MeasureTarget::job_name).collect::<Vec<_>>();
-        for (number, counts) in connections(&spaces, &jobs, services, own) {
+        let addresses: BTreeSet<_> = crate::net::own_addresses().into_iter().collect();
+        for (number, counts) in connections(&spaces, &jobs, services, own, &addresses) {
             // The first group is the host's.
             let Some(group) = groups.get_mut(number + 1) else { continue };
             for (to, count) in counts {
-                let labels = || [("to", to.as_str())];
-                group.add_with(CONNECTIONS, labels(), f64::from(count.open));
-                if count.connecting > 0 {
-                    group.add_with(UNANSWERED, labels(), f64::from(count.connecting));
-                }
+                count.add_to(group, &to);
             }
         }
         groups.extend(self.history.ended(now));

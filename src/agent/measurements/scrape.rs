@@ -1,33 +1,47 @@
 //! Reads the metrics that tasks offer themselves.
+//!
+//! An error is shown in the job's status. So it is one line with a remedy, and has nothing that
+//! differs between scrapes or replicas.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::Request;
+use flate2::read::MultiGzDecoder;
+use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
 use hyper::client::conn::http1;
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::exposition::parse;
+use super::series::names::{JOB, METRIC_INFO, PROJECT};
 use super::series::{Sample, SampleGroup};
 use super::target::MeasureTarget;
-use crate::limits::SCRAPE_BYTES_MAX;
+use crate::limits::{SCRAPE_BYTES_MAX, SCRAPE_REDIRECTS_MAX};
 
 /// Timeout for one scrape: it has to finish before the next is due.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
+/// One text for all, since a container's closed port refuses, resets or closes a connection.
+const NO_RESPONSE: &str = "no HTTP response; serve plain HTTP on this port, not only on localhost, or correct metrics.port";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Scrapes a task's metrics, adding `up` and the duration; also returns the error of a failed
 /// scrape.
-pub(super) async fn scrape(target: &MeasureTarget) -> Option<(SampleGroup, Result<(), String>)> {
+pub(super) async fn scrape(
+    target: &MeasureTarget,
+    series_max: usize,
+) -> Option<(SampleGroup, Result<(), String>)> {
     let (source, address) = target.metrics.as_ref()?;
     let began = Instant::now();
     let read = tokio::time::timeout(SCRAPE_TIMEOUT, fetch_page(*address, &source.path)).await;
-    let read =
-        read.unwrap_or_else(|_| Err(format!("no answer within {} s", SCRAPE_TIMEOUT.as_secs())));
-    let samples = read.and_then(|text| parse(&text));
+    let read = read.unwrap_or_else(|_| {
+        Err(format!("timed out after {} s; make the page faster", SCRAPE_TIMEOUT.as_secs()))
+    });
+    let samples = read.and_then(|text| parse(&text, series_max));
     let mut group = target.scrape_group();
     group.add("up", f64::from(u8::from(samples.is_ok())));
     group.add("scrape_duration_seconds", began.elapsed().as_millis() as f64 / 1000.0);
@@ -37,8 +51,27 @@ pub(super) async fn scrape(target: &MeasureTarget) -> Option<(SampleGroup, Resul
             .samples
             .extend(samples.into_iter().map(|sample| rename_conflicting_labels(sample, &known)));
     });
-    let describe = |why| format!("GET {} on port {}: {why}", source.path, address.port());
+    let describe = |why| format!("GET {} on port {}: {why}", source.path, source.port);
     Some((group, outcome.map_err(describe)))
+}
+
+/// Moves the metadata of all tasks into one group for each job, since its replicas have the same.
+pub(super) fn gather_metadata(groups: &mut Vec<SampleGroup>) {
+    let mut jobs: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for group in groups.iter_mut() {
+        let found = group.samples.extract_if(.., |sample| sample.name == METRIC_INFO);
+        let found: Vec<_> = found.map(|sample| sample.labels).collect();
+        if !found.is_empty() {
+            let mut job = group.labels.clone();
+            job.retain(|(label, _)| label == PROJECT || label == JOB);
+            job.push(("job".to_owned(), "orch".to_owned()));
+            jobs.entry(job).or_default().extend(found);
+        }
+    }
+    for (labels, metrics) in jobs {
+        let sample = |labels| Sample { name: METRIC_INFO.to_owned(), labels, value: 1.0 };
+        groups.push(SampleGroup { labels, samples: metrics.into_iter().map(sample).collect() });
+    }
 }
 
 /// Labels that orch sets keep their meaning, as with Prometheus.
@@ -51,35 +84,108 @@ fn rename_conflicting_labels(mut sample: Sample, known: &[String]) -> Sample {
     sample
 }
 
+/// Never connects to another address, whatever the task answers.
 async fn fetch_page(address: SocketAddr, path: &str) -> Result<String, String> {
-    let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+    let mut path = path.to_owned();
+    for _ in 0..=SCRAPE_REDIRECTS_MAX {
+        let response = get(address, &path).await?;
+        let location = response.headers().get("location").and_then(|to| to.to_str().ok());
+        let status = response.status().as_u16();
+        let remedy = match (status, location) {
+            (200..=299, _) => return decode(response.body()),
+            (301..=303 | 307 | 308, Some(location)) => {
+                path = redirect_path(address, &path, location).ok_or(
+                    "redirected to another host or port, or to HTTPS; set metrics.port and \
+                     metrics.path to the page itself",
+                )?;
+                continue;
+            }
+            (401 | 403, _) => "serve the page without authentication",
+            (500.., _) => "look for the cause in the task's output",
+            _ => "check metrics.port and metrics.path",
+        };
+        return Err(format!("HTTP status {status}; {remedy}"));
+    }
+    Err(format!("more than {SCRAPE_REDIRECTS_MAX} redirects; set metrics.path to the page itself"))
+}
+
+/// The path and query to which a redirect leads; none if it leaves this port.
+fn redirect_path(address: SocketAddr, from: &str, location: &str) -> Option<String> {
+    let location = location.split('#').next()?;
+    let (path, query) = location.split_at(location.find('?').unwrap_or(location.len()));
+    if path.starts_with("//") || path.split('/').next()?.contains(':') {
+        let scheme = if path.starts_with("//") { "http:" } else { "" };
+        let to: Uri = format!("{scheme}{path}").parse().ok()?;
+        let host = to.host()?.trim_matches(['[', ']']);
+        let is_same = to.scheme_str() == Some("http")
+            && to.port_u16().unwrap_or(80) == address.port()
+            && (host == "localhost" || host.parse() == Ok(address.ip()));
+        return is_same.then(|| format!("{}{query}", to.path()));
+    }
+    let from = from.split('?').next()?;
+    let (mut directory, mut path) = match path.strip_prefix('/') {
+        Some(absolute) => ("", absolute),
+        None if path.is_empty() => from.rsplit_once('/')?,
+        None => (from.rsplit_once('/')?.0, path.trim_start_matches("./")),
+    };
+    while let Some(rest) = path.strip_prefix("../") {
+        (directory, path) = (directory.rsplit_once('/').unwrap_or_default().0, rest);
+    }
+    Some(format!("{directory}/{path}{query}"))
+}
+
+fn too_large() -> String {
+    format!("the page has more than {} MiB; export fewer series", SCRAPE_BYTES_MAX >> 20)
+}
+
+/// The text of a body. Compression is not asked for, but some tasks always use it.
+fn decode(body: &[u8]) -> Result<String, String> {
+    if !body.starts_with(&GZIP_MAGIC) {
+        return Ok(String::from_utf8_lossy(body).into_owned());
+    }
+    let mut page = Vec::new();
+    match MultiGzDecoder::new(body).take(SCRAPE_BYTES_MAX as u64 + 1).read_to_end(&mut page) {
+        Ok(bytes) if bytes > SCRAPE_BYTES_MAX => Err(too_large()),
+        Ok(_) => Ok(String::from_utf8_lossy(&page).into_owned()),
+        Err(_) => Err("the page is not valid gzip; serve it uncompressed".to_owned()),
+    }
+}
+
+async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, String> {
+    let stream = TcpStream::connect(address).await.map_err(|_| NO_RESPONSE)?;
     let (mut client, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+        http1::handshake(TokioIo::new(stream)).await.map_err(|_| NO_RESPONSE)?;
     let request = Request::get(path)
         .header("host", address.to_string())
         .header("user-agent", "orch")
-        .header("accept", "text/plain;version=0.0.4")
+        // Libraries rename some series as soon as OpenMetrics is named.
+        .header("accept", "text/plain;version=0.0.4,*/*;q=0.1")
+        .header("x-prometheus-scrape-timeout-seconds", SCRAPE_TIMEOUT.as_secs())
         .body(Empty::<Bytes>::new())
-        .map_err(|error| error.to_string())?;
+        .map_err(|_| "the path is not valid in a URL; percent-encode it")?;
     let ask = async {
-        let response = client.send_request(request).await.map_err(|error| error.to_string())?;
-        if !response.status().is_success() {
-            return Err(format!("answered {}", response.status().as_u16()));
+        let Ok(response) = client.send_request(request).await else {
+            return Err(NO_RESPONSE.to_owned());
+        };
+        let (head, body) = response.into_parts();
+        if !head.status.is_success() {
+            return Ok(Response::from_parts(head, Bytes::new()));
         }
-        let body = Limited::new(response.into_body(), SCRAPE_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| format!("the page can't be read: {error}"))?;
-        String::from_utf8(body.to_bytes().into()).map_err(|_| "the page is no text".to_owned())
+        match Limited::new(body, SCRAPE_BYTES_MAX).collect().await {
+            Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+            Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
+            Err(_) => {
+                Err("the page is cut off; look for the cause in the task's output".to_owned())
+            }
+        }
     };
-    // The connection has to be driven until the answer is here.
-    let mut connection = std::pin::pin!(connection);
+    // The connection has to be driven until the answer is here; its errors reach the request.
     let mut ask = std::pin::pin!(ask);
     tokio::select! {
-        answer = &mut ask => answer,
-        ended = &mut connection => match ended {
-            Ok(()) => ask.await,
-            Err(error) => Err(error.to_string()),
-        }
+        answer = &mut ask => return answer,
+        _ = connection => {}
     }
+    ask.await
 }
 
 #[cfg(test)]
@@ -88,26 +194,84 @@ mod tests {
 
     use super::*;
 
+    const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\na 1\n";
+
+    /// Reads `/metrics` from a server that has this answer for every path but `/metrics/`.
     async fn answered(answer: &'static str) -> Result<String, String> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let _ = stream.read(&mut [0; 1024]).await;
-            let _ = stream.write_all(answer.as_bytes()).await;
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = [0_u8; 1024];
+                let length = stream.read(&mut request).await.unwrap();
+                let answer =
+                    if request[..length].starts_with(b"GET /metrics/ ") { OK } else { answer };
+                let _ = stream.write_all(answer.as_bytes()).await;
+            }
         });
         fetch_page(address, "/metrics").await
     }
 
     #[tokio::test]
     async fn pages_are_read_and_problems_named() {
-        let ok = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\na 1\n";
-        assert_eq!(answered(ok).await.unwrap(), "a 1\n");
         let until_closed = "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\na 1\n";
-        assert_eq!(answered(until_closed).await.unwrap(), "a 1\n");
-        let missing = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
-        assert_eq!(answered(missing).await.unwrap_err(), "answered 404");
-        assert!(answered("what?").await.is_err());
+        for answer in [OK, until_closed, "HTTP/1.1 307 x\r\nlocation: /metrics/\r\n\r\n"] {
+            assert_eq!(answered(answer).await.unwrap(), "a 1\n");
+        }
+        for (answer, problem) in [
+            ("HTTP/1.1 404 x\r\n\r\n", "HTTP status 404; "),
+            ("HTTP/1.1 302 x\r\nlocation: /metrics\r\n\r\n", "more than 10 redirects; "),
+            ("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\na", "the page is cut off; "),
+            ("what?", NO_RESPONSE),
+            ("", NO_RESPONSE),
+        ] {
+            let error = answered(answer).await.unwrap_err();
+            assert!(error.starts_with(problem), "{answer}: {error}");
+        }
+    }
+
+    #[test]
+    fn redirects_stay_on_the_port() {
+        for (location, path) in [
+            ("http://127.0.0.1:81/m/?a=b#c", Some("/m/?a=b")),
+            ("//localhost:81", Some("/")),
+            ("/m?to=http://x", Some("/m?to=http://x")),
+            ("./m/", Some("/a/m/")),
+            ("../../m", Some("/m")),
+            ("?d", Some("/a/b?d")),
+            ("http://127.0.0.1/m", None),
+            ("https://127.0.0.1:81/m", None),
+            ("//other.test:81/m", None),
+        ] {
+            let found = redirect_path("127.0.0.1:81".parse().unwrap(), "/a/b?c", location);
+            assert_eq!(found.as_deref(), path, "{location}");
+        }
+    }
+
+    #[test]
+    fn compressed_pages_are_read_within_the_limit() {
+        let gzip = |page: &[u8]| {
+            let mut out = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            std::io::Write::write_all(&mut out, page).unwrap();
+            out.finish().unwrap()
+        };
+        assert_eq!(decode(&gzip(b"# \xe4\na 1")).unwrap(), "# \u{fffd}\na 1");
+        assert_eq!(decode(&gzip(&vec![0; SCRAPE_BYTES_MAX + 1])), Err(too_large()));
+        assert!(decode(&GZIP_MAGIC).is_err());
+    }
+
+    #[test]
+    fn replicas_share_their_metadata() {
+        let replica = |(project, name): (&str, &str)| SampleGroup {
+            samples: parse("# TYPE a gauge\na 1", 1).unwrap(),
+            ..SampleGroup::new([(PROJECT, project.to_owned()), ("name", name.to_owned())])
+        };
+        let mut groups = Vec::from([("p", "0"), ("p", "1"), ("q", "0")].map(replica));
+        gather_metadata(&mut groups);
+        let names: Vec<_> =
+            groups.iter().flat_map(|group| &group.samples).map(|one| one.name.as_str()).collect();
+        assert_eq!(names, ["a", "a", "a", METRIC_INFO, METRIC_INFO]);
+        assert_eq!(groups[4].labels[0].1, "q");
     }
 
     #[test]

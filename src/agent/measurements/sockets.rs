@@ -1,5 +1,8 @@
 //! Lists the TCP sockets of a network namespace over netlink. Reading `/proc/PID/net/tcp` instead
 //! takes 45 times as long.
+//!
+//! Connections that last less than a round are in no list, and TIME_WAIT shows them only at the end
+//! that closed first. So the kernel's notifications of destroyed sockets are read too, as by `ss -E`.
 
 use std::fs::File;
 use std::io;
@@ -7,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use rustix::io::Errno;
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, sockopt};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// TCPDIAG_GETSOCK, which lists the sockets of IPv4 and IPv6 at once. `sock_diag(7)` only describes
@@ -21,6 +24,10 @@ const IPV4: u8 = 2;
 const HEAD_BYTES: usize = 16;
 /// Maximum number of sockets read per namespace, to bound a round. Internal.
 const SOCKETS_MAX: usize = 200_000;
+/// The multicast groups SKNLGRP_INET_TCP_DESTROY and SKNLGRP_INET6_TCP_DESTROY.
+const DESTROY_GROUPS: u32 = 0b101;
+/// Holds about 400 notifications; the kernel drops further ones until they are read.
+const NOTIFICATION_BYTES: usize = 256 << 10;
 
 /// The state of a TCP socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +37,8 @@ pub(super) enum TcpState {
     Connecting,
     /// It waits for connections.
     Listening,
+    /// It has ended since the last round.
+    Closed,
 }
 
 /// A TCP socket.
@@ -53,13 +62,40 @@ impl DiagSocket {
         Ok(Self(rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?))
     }
 
-    /// For the namespace of a process. The socket stays in it, so that it is entered only once.
-    pub(super) fn of(process: u32) -> io::Result<Self> {
+    /// Receives the sockets that are destroyed in the namespace of the calling thread.
+    fn subscribed() -> io::Result<Self> {
+        let this = Self::own()?;
+        // Without the capability, the default size will do.
+        let _ = sockopt::set_socket_recv_buffer_size_force(&this.0, NOTIFICATION_BYTES);
+        rustix::net::bind(&this.0, &netlink::SocketAddrNetlink::new(0, DESTROY_GROUPS))?;
+        Ok(this)
+    }
+
+    /// Up to `max` sockets that were destroyed since the last call.
+    pub(super) fn closed(&self, max: usize) -> Vec<TcpSocketInfo> {
+        let (mut sockets, mut buffer) = (Vec::new(), [0_u8; 2048]);
+        for _ in 0..max {
+            match rustix::net::recv(&self.0, &mut buffer[..], RecvFlags::DONTWAIT) {
+                Ok((length, _)) => {
+                    let received = buffer.get(..length).and_then(message);
+                    sockets.extend(received.and_then(|(_, body, _)| socket(body)));
+                }
+                // NOBUFS reports the dropped ones.
+                Err(Errno::INTR | Errno::NOBUFS) => {}
+                Err(_) => break,
+            }
+        }
+        sockets
+    }
+
+    /// For the namespace of a process: one for lists, and one for [`closed`](Self::closed) if the
+    /// kernel offers that. They stay in it, so that it is entered only once.
+    pub(super) fn of(process: u32) -> io::Result<(Self, Option<Self>)> {
         let file = File::open(format!("/proc/{process}/ns/net"))?;
         // A thread of its own, since it can't be sure to come back.
         let entered = std::thread::Builder::new().name("netns".to_owned()).spawn(move || {
             move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
-            Self::own()
+            io::Result::Ok((Self::own()?, Self::subscribed().ok()))
         })?;
         entered.join().unwrap_or_else(|_| Err(io::Error::other("the thread ended")))
     }
@@ -119,6 +155,7 @@ fn socket(body: &[u8]) -> Option<TcpSocketInfo> {
     let phase = match body.get(1)? {
         1 | 8 => TcpState::Open,
         2 => TcpState::Connecting,
+        7 => TcpState::Closed,
         10 => TcpState::Listening,
         _ => return None,
     };
@@ -176,5 +213,29 @@ mod tests {
         assert!(socket(&body).is_some());
         assert!((0..72).all(|end| socket(&body[..end]).is_none()));
         assert!(message(&[200, 0, 0, 0, 1, 0]).is_none() && message(&[]).is_none());
+    }
+
+    #[test]
+    fn closed_connections_are_reported_whichever_end_closes_first() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (to, notifications) =
+            (listener.local_addr().unwrap(), DiagSocket::subscribed().unwrap());
+        for client_first in [true, false] {
+            let mut callers = Vec::new();
+            // Notifications come a moment later, and those of other tests may displace them.
+            let is_reported = (0..1000).any(|_| {
+                let (client, server) =
+                    (TcpStream::connect(to).unwrap(), listener.accept().unwrap().0);
+                callers.push(client.local_addr().unwrap());
+                drop(if client_first { [client, server] } else { [server, client] });
+                std::thread::sleep(std::time::Duration::from_millis(10));
+                notifications.closed(1000).iter().any(|socket| {
+                    socket.phase == TcpState::Closed
+                        && socket.remote == to
+                        && callers.contains(&socket.local)
+                })
+            });
+            assert!(is_reported, "{client_first}");
+        }
     }
 }

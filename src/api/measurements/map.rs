@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
+use super::connections::connections;
 use super::reader::{MetricsReader, millis, report};
 use crate::api::context::Context;
 use crate::api::error::Problem;
@@ -17,9 +18,7 @@ use crate::api::view::query::ReadMap;
 use crate::api::view::time::Time;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Timestamp;
-use crate::series::names::{
-    ALLOCATION, CONNECTIONS, INSTANCE, JOB, NODE, PROJECT, REPLICA, UNANSWERED,
-};
+use crate::series::names::{ALLOCATION, INSTANCE, JOB, NODE, PROJECT, REPLICA};
 use crate::series::{GRID_MS, Labels};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_map, Read, Job, List)];
@@ -91,27 +90,6 @@ pub(crate) async fn connections_now(
     .await
 }
 
-async fn connections(reader: &mut MetricsReader, when: i64) -> Result<Vec<MapConnection>, Problem> {
-    let mut connections: BTreeMap<(String, String, String), (u64, u64)> = BTreeMap::new();
-    for name in [CONNECTIONS, UNANSWERED] {
-        let sum = format!("sum by ({PROJECT}, {JOB}, to) ({name})");
-        for (labels, count) in reader.at(&sum, when).await? {
-            let key = [PROJECT, JOB, "to"].map(|label| labels.get(label).to_owned());
-            let counts = connections.entry(key.into()).or_default();
-            let counted = if name == CONNECTIONS { &mut counts.0 } else { &mut counts.1 };
-            *counted = count as u64;
-        }
-    }
-    let row = |((project, job, to), (open, unanswered))| MapConnection {
-        project,
-        job,
-        to,
-        open,
-        unanswered,
-    };
-    Ok(connections.into_iter().map(row).collect())
-}
-
 /// Parses a time in the past.
 pub(crate) fn parse_past_time(
     text: Option<&str>,
@@ -138,9 +116,12 @@ fn replica(labels: &Labels) -> MapReplica {
     }
 }
 
+/// The states of allocations that have ended.
+pub(super) const ENDED: [&str; 4] = ["stopped", "complete", "failed", "lost"];
+
 /// Whether an allocation had ended.
 pub(super) fn has_ended(labels: &Labels) -> bool {
-    ["stopped", "complete", "failed", "lost"].contains(&labels.get("state"))
+    ENDED.contains(&labels.get("state"))
 }
 
 /// The last recorded state of each object. Objects with an older last sample than the others no

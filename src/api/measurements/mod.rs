@@ -1,7 +1,9 @@
 //! Past measurements and cluster states, through PromQL and as JSON.
 
 pub(super) mod reader;
+mod connections;
 mod encode;
+mod metadata;
 pub(super) mod map;
 pub(super) mod prometheus;
 pub(super) mod services;

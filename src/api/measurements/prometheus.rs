@@ -1,7 +1,6 @@
 //! Prometheus' HTTP API over orch's metrics, for Grafana and other Prometheus clients.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::time::Duration;
 
 use axum::Json;
@@ -12,6 +11,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::encode::EncodedResponse;
+use super::metadata::by_metric;
 use super::reader::{MetricsQueryError, MetricsReader, history, millis, run_in_queue};
 use crate::api::context::Context;
 use crate::api::error::Problem;
@@ -24,8 +24,8 @@ use crate::api::work_queues::{READ_TIMEOUT, panicked};
 use crate::limits::API_SMALL_BODY_BYTES;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Millis;
-use crate::series::promql::{Query, QueryError, QuerySteps};
-use crate::series::{Matcher, QueryBudget, SeriesSelection, SeriesSet, names};
+use crate::series::promql::{Query, QueryError, QueryResult, QuerySteps};
+use crate::series::{Matcher, QueryBudget, SeriesSelection, names};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(query, Read, Metrics, Body),
@@ -167,6 +167,18 @@ impl PromParams {
         millis.or_else(spelled).ok_or_else(wrong)
     }
 
+    /// A maximum number of results; 0 is none.
+    fn limit(&self, name: &str) -> Result<usize, PromError> {
+        let text = self.get(name).filter(|text| !text.is_empty()).unwrap_or("0");
+        match text.parse() {
+            Ok(0) => Ok(usize::MAX),
+            Ok(limit) => Ok(limit),
+            Err(_) => Err(bad_request(format!(
+                "{name}={text:?} is not a valid limit; use a number, or 0 for none"
+            ))),
+        }
+    }
+
     /// The parameter `timeout`, which can only shorten that of the server; 0 leaves it.
     fn timeout(&self) -> Result<Duration, PromError> {
         let given = self.get("timeout").filter(|text| !text.is_empty());
@@ -202,12 +214,26 @@ impl PromParams {
     }
 }
 
+/// Applies the parameter `limit`, with Prometheus' warning.
+fn truncate<T>(results: &mut Vec<T>, limit: usize, warnings: &mut Vec<String>) {
+    if results.len() > limit {
+        results.truncate(limit);
+        warnings.push("results truncated due to limit".to_owned());
+    }
+}
+
 async fn evaluate(
     mut reader: MetricsReader,
     params: &PromParams,
     steps: (QuerySteps, Option<i64>),
 ) -> Result<EncodedResponse, PromError> {
-    let answer = reader.evaluate(params.required("query")?, steps).await.map_err(refusal)?;
+    let limit = params.limit("limit")?;
+    let mut answer = reader.evaluate(params.required("query")?, steps).await.map_err(refusal)?;
+    match &mut answer {
+        QueryResult::Vector(lines) => truncate(lines, limit, &mut reader.gaps),
+        QueryResult::Matrix(lines) => truncate(lines, limit, &mut reader.gaps),
+        QueryResult::Scalar(_) | QueryResult::Text(_) => {}
+    }
     EncodedResponse::success(reader.budget(), &reader.gaps, |out| out.answer(&answer))
         .map_err(refusal)
 }
@@ -233,30 +259,41 @@ async fn range(
     evaluate(reader, &params, (steps.map_err(refusal)?, None)).await
 }
 
+/// What is listed of the selected series.
+enum PromList {
+    Series,
+    LabelNames,
+    ValuesOf(String),
+}
+
 /// Responds with a list that is built from the selected series.
-async fn respond_with_list(
-    context: &Context,
-    params: PromParams,
-    list: impl FnOnce(&SeriesSet, &mut EncodedResponse) -> io::Result<()> + Send + 'static,
-) -> Response {
+async fn respond_with_list(context: &Context, params: PromParams, list: PromList) -> Response {
     respond(context, params, |mut reader, params, now| async move {
+        let limit = params.limit("limit")?;
         let selections = params.selections(now, reader.budget())?;
         let found = reader.labels(selections).await.map_err(refusal)?;
-        EncodedResponse::success(reader.budget(), &reader.gaps, |out| list(&found, out))
+        // Unlike `collect`, `extend` keeps no list of all texts with their repetitions.
+        let mut texts: BTreeSet<&str> = BTreeSet::new();
+        match list {
+            PromList::Series => {
+                let mut all: Vec<_> = found.labels().collect();
+                truncate(&mut all, limit, &mut reader.gaps);
+                let write = |out: &mut EncodedResponse| out.list(all, EncodedResponse::labels);
+                return EncodedResponse::success(reader.budget(), &reader.gaps, write)
+                    .map_err(refusal);
+            }
+            PromList::LabelNames => texts
+                .extend(found.labels().flat_map(|labels| labels.with_name().map(|(name, _)| name))),
+            PromList::ValuesOf(name) => {
+                texts.extend(found.labels().map(|labels| labels.get(&name)))
+            }
+        }
+        let mut texts: Vec<_> = texts.into_iter().filter(|text| !text.is_empty()).collect();
+        truncate(&mut texts, limit, &mut reader.gaps);
+        EncodedResponse::success(reader.budget(), &reader.gaps, |out| out.json(&texts))
             .map_err(refusal)
     })
     .await
-}
-
-fn all_series(found: &SeriesSet, out: &mut EncodedResponse) -> io::Result<()> {
-    out.list(found.labels(), EncodedResponse::labels)
-}
-
-fn label_names(found: &SeriesSet, out: &mut EncodedResponse) -> io::Result<()> {
-    let mut names = BTreeSet::new();
-    // Unlike `collect`, this keeps no list of all of them with their repetitions.
-    names.extend(found.labels().flat_map(|labels| labels.with_name().map(|(name, _)| name)));
-    out.json(&names)
 }
 
 /// The answer to a question in PromQL at one point in time.
@@ -304,7 +341,7 @@ pub(crate) async fn query_range_form(
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn series(State(context): State<Context>, asked: PromParams) -> Response {
-    respond_with_list(&context, asked, all_series).await
+    respond_with_list(&context, asked, PromList::Series).await
 }
 
 /// The same with the parameters in a form.
@@ -313,7 +350,7 @@ pub(crate) async fn series(State(context): State<Context>, asked: PromParams) ->
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn series_form(State(context): State<Context>, asked: PromParams) -> Response {
-    respond_with_list(&context, asked, all_series).await
+    respond_with_list(&context, asked, PromList::Series).await
 }
 
 /// The names of labels.
@@ -322,7 +359,7 @@ pub(crate) async fn series_form(State(context): State<Context>, asked: PromParam
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn label_list(State(context): State<Context>, asked: PromParams) -> Response {
-    respond_with_list(&context, asked, label_names).await
+    respond_with_list(&context, asked, PromList::LabelNames).await
 }
 
 /// The same with the parameters in a form.
@@ -331,7 +368,7 @@ pub(crate) async fn label_list(State(context): State<Context>, asked: PromParams
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn label_list_form(State(context): State<Context>, asked: PromParams) -> Response {
-    respond_with_list(&context, asked, label_names).await
+    respond_with_list(&context, asked, PromList::LabelNames).await
 }
 
 /// The values of a label.
@@ -345,26 +382,37 @@ pub(crate) async fn label_values(
     Path(name): Path<String>,
     params: PromParams,
 ) -> Response {
-    let values = move |found: &SeriesSet, out: &mut EncodedResponse| {
-        let values = found.labels().map(|labels| labels.get(&name));
-        out.json(&values.filter(|value| !value.is_empty()).collect::<BTreeSet<_>>())
-    };
-    respond_with_list(&context, params, values).await
+    respond_with_list(&context, params, PromList::ValuesOf(name)).await
 }
 
-/// What the names of series mean.
+/// The types and help texts of orch's metrics, and of those that tasks have offered lately.
 #[utoipa::path(
     get, path = "/prometheus/api/v1/metadata", tag = "measurements",
+    params(
+        ("metric" = Option<String>, Query, description = "Only this metric"),
+        ("limit" = Option<usize>, Query, description = "Maximum number of metrics"),
+        ("limit_per_metric" = Option<usize>, Query, description = "Maximum number of entries of each"),
+    ),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn metadata(params: PromParams) -> Response {
-    let wanted = params.get("metric").filter(|name| !name.is_empty());
-    let all =
-        names::MEASURED.iter().filter(|(name, _)| wanted.is_none_or(|wanted| wanted == *name));
-    let entry = |(name, help): &(&str, &str)| {
-        ((*name).to_owned(), json!([{ "type": names::kind(name), "help": help, "unit": "" }]))
-    };
-    success(&Value::Object(all.map(entry).collect()))
+pub(crate) async fn metadata(State(context): State<Context>, asked: PromParams) -> Response {
+    respond(&context, asked, |mut reader, params, now| async move {
+        // Only here, Prometheus takes -1 for no limit.
+        let [limit, per_metric] =
+            ["limit", "limit_per_metric"].map(|name| match params.get(name) {
+                Some("-1") => Ok(usize::MAX),
+                _ => params.limit(name),
+            });
+        let limits = (limit?, per_metric?);
+        let matchers = vec![Matcher::named(names::METRIC_INFO)];
+        let lately = SeriesSelection { matchers, from: now - HOUR_MS, to: now, labels_only: true };
+        let found = reader.labels(vec![lately]).await.map_err(refusal)?;
+        let all =
+            by_metric(found.labels(), params.get("metric").filter(|name| !name.is_empty()), limits);
+        EncodedResponse::success(reader.budget(), &reader.gaps, |out| out.json(&all))
+            .map_err(refusal)
+    })
+    .await
 }
 
 /// The version, by which clients know what they may ask.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::map::{has_ended, latest, parse_past_time};
+use super::map::{ENDED, has_ended, latest, parse_past_time};
 use super::reader::{self, MetricsQueryError, millis, report};
 use crate::api::context::Context;
 use crate::api::error::Problem;
@@ -15,13 +15,15 @@ use crate::limits::USAGE_ROWS_MAX;
 use crate::model::name::JobName;
 use crate::model::time::Timestamp;
 use crate::series::names::{
-    ALLOCATION, INSTANCE, JOB, NAME, NODE, NODE_CPU_USED, PROJECT, REPLICA,
+    ALLOCATION, INSTANCE, JOB, NAME, NODE, NODE_CPU_USED, PROJECT, REPLICA, TASK,
 };
 use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{GRID_MS, Labels};
 
-/// Number of intervals in a history.
-const HISTORY_POINTS: i64 = 40;
+/// Number of intervals in a history, at most: every measurement of an hour.
+const HISTORY_POINTS: i64 = 240;
+const MINUTE_MS: i64 = 60_000;
+const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 /// Matches idle CPU time.
 const IDLE: &str = "mode=~'idle|iowait',cpu=~'0|average',name=''";
 
@@ -33,9 +35,9 @@ struct UsageFilter {
 }
 
 impl UsageFilter {
-    fn matchers(&self) -> String {
+    fn matchers(&self, more: Option<String>) -> String {
         let job = self.job.iter().map(|job| format!("{JOB}=\"{job}\""));
-        format!("{{{}}}", job.collect::<String>())
+        format!("{{{}}}", job.chain(more).collect::<Vec<_>>().join(","))
     }
 }
 
@@ -93,6 +95,33 @@ fn node(labels: &Labels) -> String {
     labels.get(INSTANCE).to_owned()
 }
 
+fn allocation(labels: &Labels) -> String {
+    labels.get("allocation").to_owned()
+}
+
+/// The start of a history that ends at `at`, and the length of its intervals: whole points of the
+/// grid, so that each has as many.
+fn intervals(since: i64, at: i64, now: i64) -> (i64, i64) {
+    // A rate needs two values, also where they are downsampled.
+    let shortest = match (now - since) / DAY_MS {
+        ..2 => GRID_MS,
+        2..30 => 10 * MINUTE_MS,
+        _ => 120 * MINUTE_MS,
+    };
+    let points = (at - since) / GRID_MS;
+    let every = (((points - 1) / HISTORY_POINTS + 1) * GRID_MS).max(shortest);
+    (at - ((at - since) / every).max(1) * every, every)
+}
+
+/// The part of a replica's history in which one of its allocations existed: the series of tasks
+/// have no label for that.
+fn during(history: &UsageHistory, existed: &[Option<f64>]) -> UsageHistory {
+    let part = |values: &[Option<f64>]| -> Vec<Option<f64>> {
+        values.iter().zip(existed).map(|(value, existed)| existed.and(*value)).collect()
+    };
+    UsageHistory { every: history.every, cpu: part(&history.cpu), memory: part(&history.memory) }
+}
+
 /// The usage at a past time, or from a past time until now.
 pub(crate) async fn read(
     context: &Context,
@@ -103,6 +132,7 @@ pub(crate) async fn read(
     let now = context.clock.now();
     let moment = parse_past_time(query.at.as_deref(), now, "at")?.unwrap_or(now);
     let since = parse_past_time(query.since.as_deref(), moment, "since")?;
+    let since = since.map(|since| intervals(millis(since), millis(moment), millis(now)));
     let filter = UsageFilter { projects, job };
     report(context, "the usage report", |questions| {
         usage(
@@ -118,15 +148,9 @@ pub(crate) async fn read(
 async fn usage(
     mut reader: UsageReader,
     filter: UsageFilter,
-    (since, moment): (Option<Timestamp>, Timestamp),
+    (since, moment): (Option<(i64, i64)>, Timestamp),
     sees_nodes: bool,
 ) -> Result<UsageReply, Problem> {
-    // Whole points of the grid, so that each stretch has as many.
-    let since = since.map(|since| {
-        let length = reader.at - millis(since);
-        let every = (length / HISTORY_POINTS / GRID_MS + 1).max(4) * GRID_MS;
-        (reader.at - length / every * every, every)
-    });
     reader.metrics.projects = filter.projects.clone();
     let mut allocations = allocations(&mut reader, &filter, since).await?;
     // Nodes belong to no project.
@@ -144,20 +168,27 @@ async fn allocations(
     filter: &UsageFilter,
     since: Option<(i64, i64)>,
 ) -> Result<Vec<AllocationUse>, MetricsQueryError> {
-    let m = filter.matchers();
+    let m = filter.matchers(None);
     let by = format!("by ({NAME}, {INSTANCE})");
-    let cpu = format!("sum {by} (rate(container_cpu_usage_seconds_total{m}[1m]))");
+    // A task has two series for a while after its labels have changed, for example its image.
+    let total = |of: String| format!("sum {by} (max by ({NAME}, {INSTANCE}, {TASK}) ({of}))");
+    let cpu = total(format!("rate(container_cpu_usage_seconds_total{m}[1m])"));
     let cpu = reader.values_by_key(&cpu, replica).await?;
-    let memory = format!("sum {by} (container_memory_working_set_bytes{m})");
+    let memory = total(format!("container_memory_working_set_bytes{m}"));
     let memory = reader.values_by_key(&memory, replica).await?;
-    let limit = format!("sum {by} (container_spec_memory_limit_bytes{m})");
+    let limit = total(format!("container_spec_memory_limit_bytes{m}"));
     let limit = reader.values_by_key(&limit, replica).await?;
     let mut histories = BTreeMap::new();
+    let mut lifetimes: BTreeMap<String, Vec<Option<f64>>> = BTreeMap::new();
     if let Some((from, every)) = since {
-        let stretch = every / 1000;
-        let cpu = format!("sum {by} (rate(container_cpu_usage_seconds_total{m}[{stretch}s]))");
+        // A rate begins with the last value before its interval.
+        let (stretch, longer) = (every / 1000, (every + GRID_MS) / 1000);
+        let cpu = total(format!("rate(container_cpu_usage_seconds_total{m}[{longer}s])"));
         let memory =
-            format!("sum {by} (max_over_time(container_memory_working_set_bytes{m}[{stretch}s]))");
+            total(format!("max_over_time(container_memory_working_set_bytes{m}[{stretch}s])"));
+        let live = filter.matchers(Some(format!("state!~'{}'", ENDED.join("|"))));
+        let live = format!("max by (allocation) (max_over_time({ALLOCATION}{live}[{stretch}s]))");
+        lifetimes = reader.changes(&live, (from, every), allocation).await?;
         let cpu = reader.changes(&cpu, (from, every), replica).await?;
         let memory = reader.changes(&memory, (from, every), replica).await?;
         histories = joined(every, cpu, memory);
@@ -183,7 +214,12 @@ async fn allocations(
     };
     let row = |labels: &Labels| {
         let key = replica(labels);
-        let number = |of: &ValuesByKey| of.get(&key).copied().unwrap_or_default();
+        let lifetime = lifetimes.get(labels.get("allocation"));
+        // Otherwise the latest values are those of its replacement.
+        let is_live = !has_ended(labels)
+            && lifetime.is_none_or(|existed| existed.iter().rev().take(2).any(Option::is_some));
+        let number =
+            |of: &ValuesByKey| of.get(&key).copied().filter(|_| is_live).unwrap_or_default();
         AllocationUse {
             project: labels.get(PROJECT).to_owned(),
             job: labels.get(JOB).to_owned(),
@@ -197,7 +233,10 @@ async fn allocations(
             memory_limit: number(&limit) as u64,
             cpu_limit: None,
             memory_reserved: 0,
-            history: histories.get(&key).cloned(),
+            history: histories
+                .get(&key)
+                .zip(lifetime)
+                .map(|(history, existed)| during(history, existed)),
         }
     };
     Ok(seen.iter().map(row).collect())
@@ -207,7 +246,7 @@ async fn allocations(
 fn newest(seen: Vec<(Labels, f64)>) -> Vec<Labels> {
     let mut last: BTreeMap<String, (f64, Labels)> = BTreeMap::new();
     for (labels, at) in seen {
-        let id = labels.get("allocation").to_owned();
+        let id = allocation(&labels);
         if last.get(&id).is_none_or(|(known, _)| *known < at) {
             last.insert(id, (at, labels));
         }
@@ -243,8 +282,14 @@ async fn nodes(
     let running = reader.values_by_key(&running, node).await?;
     let mut histories = BTreeMap::new();
     if let Some((from, every)) = since {
-        let cpu = reader.changes(&cpu(every / 1000), (from, every), node).await?;
-        let memory = reader.changes(memory, (from, every), node).await?;
+        let cpu = reader.changes(&cpu((every + GRID_MS) / 1000), (from, every), node).await?;
+        // Not those of a node_exporter that runs as a task.
+        let stretch = format!("{{{PROJECT}=''}}[{}s]", every / 1000);
+        let peak = format!(
+            "max by ({INSTANCE}) (max_over_time(node_memory_MemTotal_bytes{stretch}) \
+             - min_over_time(node_memory_MemAvailable_bytes{stretch}))"
+        );
+        let memory = reader.changes(&peak, (from, every), node).await?;
         histories = joined(every, cpu, memory);
     }
     let seen = latest(reader.read(&format!("timestamp({NODE})")).await?, INSTANCE);
@@ -282,4 +327,26 @@ fn joined(
         (key, UsageHistory { every, cpu, memory })
     };
     memory.into_iter().map(join).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_has_as_many_points_as_were_kept() {
+        let hour = 60 * MINUTE_MS;
+        assert_eq!(intervals(-hour - 20, 0, 0), (-hour, GRID_MS));
+        assert_eq!(intervals(-DAY_MS, 0, 0), (-DAY_MS, 6 * MINUTE_MS));
+        assert_eq!(intervals(-1, 0, 0), (-GRID_MS, GRID_MS));
+        assert_eq!(intervals(-hour, 0, 3 * DAY_MS), (-hour, 10 * MINUTE_MS));
+    }
+
+    #[test]
+    fn an_allocation_has_only_its_own_part_of_a_history() {
+        let values = vec![Some(1.0), Some(2.0), Some(3.0)];
+        let history = UsageHistory { every: 15, cpu: values.clone(), memory: values };
+        let own = during(&history, &[None, Some(1.0), None]);
+        assert_eq!([own.cpu, own.memory], [[None, Some(2.0), None]; 2]);
+    }
 }

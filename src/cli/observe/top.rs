@@ -26,6 +26,8 @@ use crate::view::usage::{
 
 /// Refresh interval; agents measure as often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// Columns of a sparkline, at most.
+const SPARKLINE_COLUMNS: usize = 40;
 /// Control sequences to redraw the table in place.
 const HOME: &str = "\u{1b}[H";
 const CLEAR_BELOW: &str = "\u{1b}[J";
@@ -278,17 +280,21 @@ fn changes(reply: &UsageReply, what: Option<&TopSelection>, output: &Output) -> 
     let histories =
         histories.chain(reply.allocations.iter().filter_map(|row| row.history.as_ref()));
     if let Some(history) = histories.into_iter().next() {
-        let every = Millis::from_secs(history.every);
+        let every = Millis::from_secs(history.every * values_per_column(&history.memory) as u64);
         parts.push(format!("each column is {every}; curves begin at zero"));
     }
     parts.join("\n\n")
 }
 
-/// Numbers as bars of eight heights; a space where nothing was measured.
+fn values_per_column(values: &[Option<f64>]) -> usize {
+    values.len().div_ceil(SPARKLINE_COLUMNS).max(1)
+}
+
+/// Numbers as bars of eight heights, each the peak of its column; a space where nothing was measured.
 fn sparkline(values: &[Option<f64>]) -> String {
     const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let peak = values.iter().flatten().copied().fold(0.0, f64::max);
-    let bar = |value: &Option<f64>| match value {
+    let bar = |column: &[Option<f64>]| match column.iter().flatten().copied().reduce(f64::max) {
         None => ' ',
         Some(value) if peak > 0.0 => {
             let height = (value / peak * BARS.len() as f64) as usize;
@@ -296,7 +302,7 @@ fn sparkline(values: &[Option<f64>]) -> String {
         }
         Some(_) => '▁',
     };
-    values.iter().map(bar).collect()
+    values.chunks(values_per_column(values)).map(bar).collect()
 }
 
 /// Cores with two decimals.
@@ -399,6 +405,9 @@ mod tests {
         assert_eq!(rounded(999), "999");
         assert_eq!(sparkline(&[Some(0.0), None, Some(5.0), Some(10.0)]), "▁ ▅█");
         assert_eq!((sparkline(&[Some(0.0)]), sparkline(&[])), ("▁".to_owned(), String::new()));
+        let mut hour = [Some(0.0); 240];
+        hour[1] = Some(1.0);
+        assert_eq!(sparkline(&hour), format!("█{}", "▁".repeat(39)));
         let mut past = reply();
         let (cpu, memory) = (vec![Some(0.5), Some(1.0)], vec![Some(1024.0), None]);
         past.allocations[0].history = Some(UsageHistory { every: 60, cpu, memory });

@@ -262,8 +262,12 @@ pub const SERIES_LATE_MS: i64 = 2 * 60 * 60 * 1000 + 10 * 60 * 1000;
 pub const SERIES_WAITING_BYTES_MAX: usize = 32 << 20;
 /// Bytes of the metrics page of a task.
 pub const SCRAPE_BYTES_MAX: usize = 4 << 20;
-/// Series of the metrics page of a task.
-pub const SCRAPE_SERIES_MAX: usize = 5000;
+/// Series of the metrics page of a task, with the highest `--scrape-series`; by default 5,000.
+pub const SCRAPE_SERIES_MAX: usize = 50_000;
+/// Redirects that lead to the metrics page of a task.
+pub const SCRAPE_REDIRECTS_MAX: usize = 10;
+/// Bytes of the help text of a task's metric; the rest is cut off.
+pub const SCRAPE_HELP_BYTES_MAX: usize = 256;
 /// File systems of a node that are measured.
 pub const MEASURED_FILE_SYSTEMS_MAX: usize = 64;
 /// Disks of a node that are measured, and network devices.
@@ -274,6 +278,8 @@ pub const MEASURED_CPU_DETAILS_MAX: usize = 16;
 pub const MEASURED_PROCESSES_MAX: usize = 64;
 /// Addresses of one replica's connections that are told apart; the rest is counted together.
 pub const CONNECTION_PEERS_TRACKED: usize = 20;
+/// Client addresses of a service's port that a proxy tells apart for the map.
+pub const PROXY_CALLERS_TRACKED: usize = 32;
 /// Approximate bytes of one message with series between servers. Internal.
 pub const SERIES_MESSAGE_BYTES: usize = 1 << 20;
 /// Series of one hour that a server keeps.

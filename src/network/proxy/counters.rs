@@ -1,7 +1,9 @@
-//! A proxy's counters: in memory, without locks.
+//! A proxy's counters: in memory, and those of requests without locks.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+
+use super::callers::CallerTable;
 
 /// The upper bounds of the histogram of response times, in milliseconds.
 pub(super) const BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000];
@@ -38,6 +40,7 @@ pub(super) struct BackendCounters {
     /// times.
     times: [AtomicU64; BOUNDS_MS.len() + 1],
     micros: AtomicU64,
+    pub(super) callers: CallerTable,
 }
 
 impl BackendCounters {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::backend::Backend;
+use super::callers::CallerMetrics;
 use super::counters::BOUNDS_MS;
 use super::listeners::ListenerKind;
 use super::{Proxy, lock};
@@ -37,6 +38,7 @@ pub struct BackendMetrics {
     /// The sum of their times in seconds.
     pub time_sum: f64,
     pub replicas: Vec<ReplicaMetrics>,
+    pub callers: Vec<CallerMetrics>,
 }
 
 /// The counts of a replica.
@@ -94,6 +96,12 @@ impl Proxy {
         listeners.chain(taken).collect()
     }
 
+    /// Ends the interval in which closed connections are counted.
+    pub fn end_interval(&self) {
+        let table = self.0.table.load();
+        table.all().iter().for_each(|backend| backend.counts.callers.end_interval());
+    }
+
     /// The counters of services that have had traffic.
     pub fn metrics(&self) -> ProxyMetrics {
         let connections = self.0.tasks.len();
@@ -126,6 +134,7 @@ fn backend_metrics(backend: &Arc<Backend>) -> Option<BackendMetrics> {
         times: bounds().zip(times).collect(),
         time_sum,
         replicas,
+        callers: backend.counts.callers.read(),
     })
 }
 

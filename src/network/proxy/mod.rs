@@ -8,6 +8,7 @@
 
 mod backend;
 mod bodies;
+mod callers;
 mod cert_cache;
 mod certificates;
 mod client_hello;
@@ -40,6 +41,7 @@ mod web;
 mod workers;
 mod write_batch;
 
+pub use self::callers::CallerMetrics;
 pub use self::certificates::{Certificates, Issuer};
 pub use self::cluster::{ProxyRpcClient, UntrustedIssuer};
 pub use self::handle::Proxy;

@@ -1,22 +1,24 @@
 //! Routes a request to its service. `rules` then applies the route's rules, if it has any, and
 //! `forward` sends it to a replica.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use http::header::{HOST, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
 use hyper::body::Incoming;
 
-use super::Shared;
 use super::backend::Backend;
 use super::bodies::ResponseBody;
+use super::callers::CallerGuard;
 use super::error::{ForwardError, text_response};
 use super::forward::Forwarding;
 use super::headers::{self, ClientOrigin};
 use super::table::normalize_host;
 use super::timeout_stream::LastRequest;
+use super::{Shared, lock};
 use crate::model::expose::Mode;
 
 /// The path prefix of ACME HTTP-01 challenges.
@@ -36,6 +38,8 @@ pub(super) struct ClientConn {
     pub(super) origin: ClientOrigin,
     /// The service port that it connected to; none: requests are routed by name.
     pub(super) port: Option<u16>,
+    /// Counts it once for each service that it has called, by the ID of that service's table.
+    pub(super) callers: Mutex<BTreeMap<usize, CallerGuard>>,
 }
 
 pub(super) async fn handle_request(
@@ -129,6 +133,10 @@ fn route(
     if client.port.is_none() && table.evades_restriction(name, path, backend) {
         return Err(ForwardError::AmbiguousPath);
     }
+    let callers = &backend.counts.callers;
+    lock(&client.callers)
+        .entry(callers.id())
+        .or_insert_with(|| callers.open((client.peer, client.local)));
     Ok((backend.clone(), host))
 }
 

@@ -38,6 +38,7 @@ pub(super) async fn forward_connection(
     client: Connection,
     addresses: AddressPair,
 ) {
+    let _caller = backend.counts.callers.open(addresses);
     match connect(shared, backend, addresses).await {
         Ok((replica, _guard)) => relay(client, replica).await,
         Err(error) => drop(error.record(shared, Some(backend), addresses.0.ip())),

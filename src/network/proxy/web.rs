@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::{HeaderValue, Request, Version};
@@ -65,8 +65,16 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
         trusted: shared.config.trusts(peer.ip()),
     };
     let port = if let ListenerKind::Service(port) = kind { Some(port) } else { None };
-    let client =
-        ClientConn { shared, thread, peer, local, last_request: Arc::default(), origin, port };
+    let client = ClientConn {
+        shared,
+        thread,
+        peer,
+        local,
+        last_request: Arc::default(),
+        origin,
+        port,
+        callers: Mutex::default(),
+    };
     let mut serving = std::pin::pin!(http(client.into(), stream));
     let with_batches = std::future::poll_fn(|cx| {
         let served = serving.as_mut().poll(cx);

@@ -1,7 +1,6 @@
 //! Measurements: pages of tasks, what agents and servers send, and lines with fields.
 
 use orch::agent::measurements;
-use orch::limits::SCRAPE_SERIES_MAX;
 use orch::model::log_fields::LogLevel;
 use orch::model::log_match::{FieldCondition, line_matches};
 use orch::series::{SampleBatch, SeriesSet};
@@ -12,9 +11,9 @@ pub fn feed(data: &[u8]) {
     let host = measurements::parse_proc(&|_: &str| String::from_utf8_lossy(data).into_owned());
     assert!(host.samples.iter().all(|sample| !sample.name.is_empty()));
     match choice % 4 {
-        0 => match measurements::parse(&String::from_utf8_lossy(data)) {
-            Ok(samples) => assert!(samples.len() <= SCRAPE_SERIES_MAX),
-            Err(error) => assert!(!error.is_empty() && error.len() < 1000, "{error}"),
+        0 => match measurements::parse(&String::from_utf8_lossy(data), 20) {
+            Ok(samples) => assert!(samples.len() <= 40),
+            Err(error) => assert!(error.lines().count() == 1 && error.len() < 1000, "{error}"),
         },
         1 => {
             let Ok(batch) = SampleBatch::unpack(data) else { return };

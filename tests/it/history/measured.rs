@@ -26,24 +26,27 @@ pub(super) fn wait_for(http: &Http, query: &str) -> Vec<(Value, f64)> {
     })
 }
 
+/// Its `/metrics` redirects to `/metrics/`.
 const WEB: &str = r#"
 job: web
 replicas: 1
 command:
   - sh
   - -c
-  - mkdir -p w; printf 'jobs_done_total{kind="a"} 5\nname{instance="x",orch_project="bank"} 1\n' >w/metrics; exec busybox httpd -f -p $PORT -h w
+  - mkdir -p w/metrics; printf '# TYPE jobs_done_total counter\njobs_done_total{kind="a"} 5\nname{instance="x",orch_project="bank"} 1\n' >w/metrics/index.html; exec busybox httpd -f -p $PORT -h w
 ports: { http: auto }
 metrics: http
+expose: { http: { mode: tcp, port: 7610 } }
 "#;
 
 #[test]
 fn what_was_there_is_seen_later_and_outlives_a_server() {
     let exporter = NodeExporter::start();
     let mut cluster = Cluster::start(3);
-    // Keeps a copy of all services, by which it knows where connections lead.
-    let names = cluster.add_agent("n1", &["--runtime", "process"]).port(5353);
-    cluster.arguments("n1").extend(["--dns-addr".to_owned(), names.to_string()]);
+    // Also without DNS, it knows where connections lead.
+    cluster.add_agent("n1", &["--runtime", "process"]);
+    let proxy = cluster.add_proxy("p1", &[]);
+    cluster.start_member("p1");
     cluster.start_member("n1");
     cluster.wait_for_node("n1", "ready");
     cluster.submit(WEB);
@@ -52,7 +55,8 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     let address = rows["endpoints"][0]["address"].as_str().unwrap().to_owned();
     let (host, port) = address.rsplit_once(':').unwrap();
     cluster.submit(&format!(
-        "job: caller\nreplicas: 1\ncommand: [sh, -c, \"while true; do sleep 50 | busybox nc {host} {port}; done\"]\n"
+        "job: caller\nreplicas: 1\ncommand: [sh, -c, \"while true; do sleep 50 | busybox nc {host} {port}; done & \
+         while sleep 1; do busybox nc {proxy} 7610 -e sleep 50; done\"]\n"
     ));
     cluster.wait_healthy("caller", 1);
 
@@ -81,6 +85,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
         "name{exported_instance=\"x\",instance=\"n1\"}",
         "name{exported_orch_project=\"bank\",orch_project=\"default\"}",
         "orch_connections{orch_job=\"caller\",to=\"default/web\"} == 1",
+        "orch_proxy_callers{orch_job=\"web\"} == 1 and on (source, to) orch_connections_source_info",
         "orch_allocation_info{orch_job=\"web\",state=\"running\"}",
         "orch_node_info{instance=\"n1\",state=\"ready\"}",
         "up{job='default/web.0/web'} * container_cpu_user_seconds_total",
@@ -98,6 +103,17 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     assert_eq!((refused.status, refused.text().contains("limitk() is not supported")), (400, true));
     let names = http.get("/prometheus/api/v1/label/orch_job/values").ok().value();
     assert_eq!(names["data"], serde_json::json!(["caller", "web"]));
+    let metadata = http.get("/prometheus/api/v1/metadata").ok().value();
+    assert_eq!(metadata["data"]["jobs_done_total"][0]["type"], "counter");
+    for path in
+        ["query?query=orch_allocation_info&", "series?", "labels?", "label/orch_job/values?"]
+    {
+        let reply = http.get(&format!("/prometheus/api/v1/{path}limit=1")).ok().value();
+        let results = reply["data"].get("result").unwrap_or(&reply["data"]);
+        assert_eq!(results.as_array().unwrap().len(), 1, "{path}");
+        assert_eq!(reply["warnings"][0], "results truncated due to limit", "{path}");
+        assert_eq!(http.get(&format!("/prometheus/api/v1/{path}limit=x")).status, 400);
+    }
 
     // A map of now, and of the time before the job was stopped.
     let jobs = |map: &Value| -> BTreeSet<String> {
@@ -110,6 +126,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     let edge =
         before["connections"].as_array().unwrap().iter().find(|edge| edge["job"] == "caller");
     assert_eq!(edge.unwrap()["to"], "default/web");
+    assert_eq!(edge.unwrap()["via_proxy"], true, "{before}");
     cluster.orch(&["stop", "web"]).ok();
     wait_until("web to be gone", LONG, || {
         let map = http.get("/v1/map").ok().value();
