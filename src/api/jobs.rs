@@ -46,14 +46,13 @@ pub(super) async fn list_jobs(
 ) -> Result<Indexed<Page<JobRow>>, Problem> {
     let ask: page::PageRequest<JobId> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
+    let now = context.consensus.state_time();
     blocking(&context, move || {
         let rows = view
             .state
             .jobs_after(ask.after.as_ref())
             .filter(|(id, _)| listed.includes(&id.project))
-            .map(|(id, known)| {
-                (id.clone(), job::row(&view.state, context.consensus.state_time(), id, known))
-            });
+            .map(|(id, known)| (id.clone(), job::row(&view.state, now, id, known)));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
     .await

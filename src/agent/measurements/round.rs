@@ -22,6 +22,7 @@ use super::series::{GRID_MS, SampleBatch, SampleGroup};
 use super::target::MeasureTarget;
 use super::task_history::TaskHistory;
 use crate::agent::cgroup::ROOT;
+use crate::agent::converge;
 use crate::agent::event::Event;
 use crate::clock::SharedClock;
 use crate::env::Env;
@@ -81,6 +82,11 @@ impl MeasurementLoop {
             for (target, page) in targets.iter().zip(pages) {
                 let Some((group, outcome)) = page else { continue };
                 groups.push(group);
+                let (key, error) = (target.key.clone(), outcome.clone().err().unwrap_or_default());
+                let scraped = Event::Reconcile(converge::Event::Scraped { key, error });
+                if self.events.send(scraped).await.is_err() {
+                    return;
+                }
                 let name = target.replica();
                 match outcome {
                     Ok(()) => drop(unread.remove(&name)),

@@ -166,7 +166,9 @@ impl ViewInputs {
 }
 
 pub(super) fn rounded(cpu: f64, memory: u64) -> Used {
-    let cpu = if cpu.is_finite() { (cpu.max(0.0) * 100.0).round() / 100.0 } else { 0.0 };
+    // Millicores only where they matter: each change is sent to the console.
+    let scale = if cpu < 0.02 { 1000.0 } else { 100.0 };
+    let cpu = if cpu.is_finite() { (cpu.max(0.0) * scale).round() / scale } else { 0.0 };
     Used { cpu, memory: memory.next_multiple_of(MEMORY_STEP) }
 }
 
