@@ -17,11 +17,12 @@ use tokio_util::sync::CancellationToken;
 use super::expired::ExpiredAllocation;
 use super::fallback::{FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted};
 use super::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
-use super::scope::LogScope;
+use super::scope::{LogScope, readable_since};
 use super::selector::LogSelector;
 use crate::api::context::{Context, StreamSlot, project};
 use crate::api::error::Problem;
 use crate::api::extract::{Params, PathParam};
+use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::abort_unless_complete;
 use crate::api::view::allocation::LogLine;
@@ -330,6 +331,7 @@ pub(crate) async fn job_logs(
     State(context): State<Context>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<JobLogs>,
+    caller: Caller,
 ) -> Result<Response, Problem> {
     let JobLogs {
         follow,
@@ -370,7 +372,11 @@ pub(crate) async fn job_logs(
     // The newest, if there are too many.
     let surplus = forgotten.len().saturating_sub(API_LOG_SOURCES_MAX / 2);
     let left_out = forgotten.drain(..surplus).next_back();
-    let request = options.request_for_expired();
+    let readable = LogOptions {
+        since: options.since.max(readable_since(&caller, &view.state, &id)),
+        ..options.clone()
+    };
+    let request = readable.request_for_expired();
     let past = forgotten.iter().map(|one| one.source(&context, request.clone()));
     let mut past = join_all(past).await;
     if let Some(newest) = left_out {

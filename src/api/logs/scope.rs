@@ -98,13 +98,8 @@ impl LogScope {
         Ok(found)
     }
 
-    /// The time in milliseconds from which the caller may read a job's output: earlier lines belong
-    /// to a deleted project of the same name.
     pub(super) fn readable_since(&self, state: &State, job: &JobId) -> u64 {
-        if self.caller.may(READ_LOGS, None) {
-            return 0;
-        }
-        state.projects().get(&job.project).map_or(state.stamp().at.0, |owner| owner.created_at.0)
+        readable_since(&self.caller, state, job)
     }
 
     /// Refuses names of which nothing is known.
@@ -145,4 +140,13 @@ impl LogScope {
         let is_active = |id: &JobId| state.job(id).is_some_and(|job| job.active());
         self.allocation.is_none() && (self.jobs.is_empty() || self.jobs.iter().any(is_active))
     }
+}
+
+/// The time in milliseconds from which the caller may read a job's output: earlier lines belong
+/// to a deleted project of the same name.
+pub(super) fn readable_since(caller: &Caller, state: &State, job: &JobId) -> u64 {
+    if caller.may(READ_LOGS, None) {
+        return 0;
+    }
+    state.projects().get(&job.project).map_or(state.stamp().at.0, |owner| owner.created_at.0)
 }

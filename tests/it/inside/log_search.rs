@@ -138,4 +138,18 @@ fn a_search_covers_only_what_its_caller_may_read() {
         }
         assert_eq!(http.get("/v1/logs?allocation=a1").status, 404);
     }
+
+    // A new project of the same name does not inherit the output.
+    wait_until("the placement to be recorded", LONG, || {
+        let found = lab.get("/prometheus/api/v1/query?query=orch_allocation_info").text();
+        if found.contains("lab/web.0") { Ok(()) } else { Err(found) }
+    });
+    cluster.orch(&["project", "delete", "lab", "--cascade"]).ok();
+    run(&cluster, "lab", "web", "echo new owner", "new owner");
+    let next = token(json!({ "name": "next", "role": "developer", "project": "lab" }));
+    for route in ["/v1/logs", "/v1/jobs/web/logs"] {
+        let path = format!("{route}?project=lab&since=2020-01-01T00:00:00Z");
+        let sees_old = |http: &Http| http.get(&path).ok().text().contains("r-4f2a");
+        assert_eq!((sees_old(&admin), sees_old(&next)), (true, false), "{route}");
+    }
 }
