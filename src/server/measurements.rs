@@ -32,6 +32,7 @@ use crate::model::server::Server;
 use crate::model::time::{Millis, Timestamp};
 use crate::net::MemberClient;
 use crate::observe::metrics::Metrics;
+use crate::queries::MetricsReader;
 use crate::rpc::v1;
 use crate::rpc::v1::history_client::HistoryClient;
 use crate::rpc::v1::history_server::HistoryServer;
@@ -156,9 +157,13 @@ impl MetricsStore {
     }
 
     /// Begins a request that reads measurements.
-    pub fn reader(&self, cancellation: Cancellation) -> SeriesReader {
+    pub fn reader(&self, cancellation: Cancellation) -> MetricsReader {
         let budget = QueryBudget::new(&self.0.memory, cancellation);
-        SeriesReader { history: self.clone(), budget, unreachable: BTreeMap::new() }
+        MetricsReader::new(SeriesReader {
+            history: self.clone(),
+            budget,
+            unreachable: BTreeMap::new(),
+        })
     }
 
     /// Requests series from another server; returns once it has selected them.
@@ -188,7 +193,7 @@ async fn with_timeout<T>(answer: impl Future<Output = Result<T, Status>>) -> Res
 /// Reads the series of all servers for one request, within one budget. Decodes them on the calling
 /// thread, which should not be one that serves requests.
 #[derive(Debug)]
-pub struct SeriesReader {
+pub(crate) struct SeriesReader {
     history: MetricsStore,
     budget: QueryBudget,
     /// Servers that have failed, with the reason: the request waits for each of them only once.
@@ -197,7 +202,7 @@ pub struct SeriesReader {
 
 impl SeriesReader {
     /// The budget of the request.
-    pub fn budget(&self) -> &QueryBudget {
+    pub(crate) fn budget(&self) -> &QueryBudget {
         &self.budget
     }
 
@@ -205,7 +210,10 @@ impl SeriesReader {
     ///
     /// # Errors
     /// The budget is used up.
-    pub async fn select(&mut self, selection: SeriesSelection) -> Result<SeriesSet, SeriesError> {
+    pub(crate) async fn select(
+        &mut self,
+        selection: SeriesSelection,
+    ) -> Result<SeriesSet, SeriesError> {
         let Self { history, budget, unreachable } = self;
         let Shared { consensus, store, .. } = &*history.0;
         let (me, before) = (consensus.me().id, budget.used());

@@ -22,6 +22,14 @@ pub(crate) enum ProjectScope {
 }
 
 impl ProjectScope {
+    /// Its projects; none: all.
+    pub(crate) fn into_set(self) -> Option<BTreeSet<ProjectName>> {
+        match self {
+            Self::All => None,
+            Self::Only(projects) => Some(projects),
+        }
+    }
+
     pub(crate) fn includes(&self, project: &ProjectName) -> bool {
         match self {
             Self::All => true,

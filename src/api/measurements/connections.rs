@@ -37,7 +37,7 @@ pub(super) async fn connections(
     let of_proxies = |name: &str| format!("{name}{{{REPLICA}=''}}");
     let queries = [of_proxies(PROXY_CALLERS), recent(&of_proxies(PROXY_CALLERS_CLOSED))];
     let proxied = counts(reader, when, &format!("{PROJECT}, {JOB}, source, to"), &queries).await;
-    reader.projects = scope;
+    reader.projects = scope.into_set();
     Ok(join(&calls, &sources, &proxied?, &reader.projects))
 }
 

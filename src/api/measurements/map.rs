@@ -57,7 +57,7 @@ async fn map(
     } else {
         Vec::new()
     };
-    reader.projects = listed;
+    reader.projects = listed.into_set();
     let seen = format!("timestamp({ALLOCATION})");
     let replicas = latest(reader.at(&seen, when).await?, "allocation");
     let connections = connections(&mut reader, when).await?;
@@ -84,7 +84,7 @@ pub(crate) async fn connections_now(
 ) -> Result<Vec<MapConnection>, Problem> {
     let when = millis(context.clock.now());
     report(context, "the map", |mut reader| async move {
-        reader.projects = listed;
+        reader.projects = listed.into_set();
         connections(&mut reader, when).await
     })
     .await

@@ -48,7 +48,7 @@ async fn services(
     when: i64,
     moment: Option<Timestamp>,
 ) -> Result<ServicesReply, Problem> {
-    reader.projects = listed;
+    reader.projects = listed.into_set();
     let by = format!("by ({PROJECT}, {JOB}, {PORT})");
     let rate = |name: &str, m: &str| format!("sum {by} (rate({name}{m}[1m]))");
     let quantile = |share: f64| {
