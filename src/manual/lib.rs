@@ -38,6 +38,7 @@ pub const PAGES: &[Page] = pages![
     "backup"
     "volumes"
     "operations"
+    "on-call"
     "monitoring"
     "jobs"
     "fetch"

@@ -1,5 +1,5 @@
 //! The console in a browser, with a cluster behind it. What people do there is in
-//! `src/console/tests/scenarios.mjs`.
+//! `src/console/tests/scenarios.mjs` and `incident.mjs`.
 
 mod browser;
 mod types;
@@ -105,6 +105,38 @@ fn a_canary_is_promoted_and_a_failed_update_is_understood() {
     let bad = cluster.job_file(&job("api", "echo no database here; exit 3", settled));
     cluster.orch(&["run", &bad]).code(1);
     drive(&cluster, "updates", &[]);
+}
+
+#[test]
+fn an_incident_is_traced_to_its_cause() {
+    let cluster = Cluster::single("process");
+    let job = |name: &str, script: &str| {
+        let file = json!({
+            "job": name, "replicas": 1, "stop_grace": "1s",
+            "command": ["sh", "-c", format!("{script}; exec sleep 1000")],
+            "restart": { "attempts": 10, "delay": "100ms" },
+        });
+        file.to_string()
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let starts = dir.path().join("starts").display().to_string();
+    let crashes = format!(
+        "echo >> {starts}; if wc -l < {starts} | grep -qx '[123]'; then \
+         echo 'SQLException: pool exhausted for r-4f2a'; echo '  at Pool.take(Pool.java:42)'; \
+         sleep 0.3; exit 1; fi; echo recovered"
+    );
+    let error = r#"echo '{"level":"error","msg":"payment failed","request":"r-4f2a"}'"#;
+    cluster.submit(&job("chatty", "seq -f 'line %g' 30000"));
+    cluster.submit(&job("billing", &crashes));
+    cluster.submit(&job("front", error));
+    for (name, last) in [("front", "payment"), ("chatty", "line 30000"), ("billing", "recovered")] {
+        wait_until("the last line", LONG, || {
+            let output = cluster.orch(&["logs", name, "--tail", "1"]);
+            if output.stdout.contains(last) { Ok(()) } else { Err(output.stdout.clone()) }
+        });
+    }
+    cluster.orch(&["stop", "front", "--purge", "--wait"]).ok();
+    drive(&cluster, "incident", &[]);
 }
 
 #[test]

@@ -1,98 +1,130 @@
 /** Curves over time; loaded when they are needed. */
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
+import { type Panel, UNITS } from '../lib/panels';
+import type { Span } from '../lib/range';
+import { type Curve, type Mark, colorOf } from '../lib/series';
 
-export interface Curve {
-  name: string;
-  values: (number | null | undefined)[];
-}
-
-export interface Mark {
+interface Options {
+  span: Span;
   /** Seconds. */
-  at: number;
-  text: string;
+  times: number[];
+  curves: Curve[];
+  marks: Mark[];
+  unit: Panel['unit'];
+  /** The point under the cursor and the marks near it. */
+  onhover: (hover?: { point: number; marks: Mark[] }) => void;
+  onselect: (from: number, to: number) => void;
 }
 
-const COLORS = ['#2f7de1', '#d9772b', '#2f9e63', '#b04ac2', '#c23b4b', '#6f7f90', '#15a2b0'];
+/** Steps of the axis that are round in bytes. */
+const SIZES = Array.from({ length: 55 }, (_, at) => 2 ** at);
 
 /** Times of day as elsewhere; at midnight the date. */
-function moment(seconds: number): string {
+function moment(seconds: number, step: number): string {
   const at = new Date(seconds * 1000);
-  const time = at.toLocaleTimeString('sv').slice(0, 5);
+  const time = at.toLocaleTimeString('sv').slice(0, step < 60 ? 8 : 5);
   return time === '00:00' ? at.toLocaleDateString('sv').slice(5) : time;
 }
 
-export function chart(
-  parent: HTMLElement,
-  times: number[],
-  curves: Curve[],
-  marks: Mark[],
-  unit: (value: number) => string,
-  steps?: number[],
-): () => void {
-  const style = getComputedStyle(parent);
-  const [quiet, line] = ['--quiet', '--line'].map((name) => {
-    // What is drawn needs the colour of the theme, not its name.
-    const probe = document.createElement('i');
-    probe.style.color = `var(${name})`;
-    parent.append(probe);
-    const color = getComputedStyle(probe).color;
-    probe.remove();
-    return color;
-  });
-  const axis = { stroke: quiet, grid: { stroke: line, width: 1 }, ticks: { stroke: line } };
+export function chart(parent: HTMLElement, options: Options): () => void {
+  const { span, times, curves, marks, unit, onhover, onselect } = options;
+  const colors: Record<string, string> = {};
+  // A canvas needs the colour of the theme, not its name.
+  const color = (css: string) => {
+    parent.style.color = css;
+    return (colors[css] ??= getComputedStyle(parent).color);
+  };
+  const axis = {
+    stroke: color('var(--quiet)'),
+    font: '11px system-ui, sans-serif',
+    ticks: { show: false },
+  };
+  const size = () => ({ width: parent.clientWidth, height: parent.clientHeight });
+
+  function drawMarks(plot: uPlot): void {
+    const { ctx, bbox } = plot;
+    const pixel = devicePixelRatio;
+    const place = (ms: number) => Math.round(plot.valToPos(ms / 1000, 'x', true));
+    ctx.save();
+    for (const { at, until = at, tone } of marks) {
+      const x = place(Math.max(at, span.from));
+      ctx.fillStyle = color(`var(--${tone})`);
+      ctx.globalAlpha = 0.12;
+      ctx.fillRect(x, bbox.top, place(Math.min(until, span.to)) - x, bbox.height);
+      ctx.globalAlpha = 0.4;
+      ctx.fillRect(x, bbox.top, pixel, bbox.height);
+      ctx.globalAlpha = 1;
+      ctx.fill(
+        new Path2D(`M${x + pixel / 2} ${bbox.top}l${-4 * pixel} ${-6 * pixel}h${8 * pixel}z`),
+      );
+    }
+    ctx.restore();
+  }
+  function hover(plot: uPlot): void {
+    const { idx: point, left = 0 } = plot.cursor;
+    const [from, to] = [plot.posToVal(left - 5, 'x') * 1000, plot.posToVal(left + 5, 'x') * 1000];
+    const near = marks.filter(({ at, until = at }) => at <= to && until >= from);
+    onhover(typeof point === 'number' ? { point, marks: near } : undefined);
+  }
+  function select(plot: uPlot): void {
+    const { left, width } = plot.select;
+    if (width > 0)
+      onselect(plot.posToVal(left, 'x') * 1000, plot.posToVal(left + width, 'x') * 1000);
+  }
+
+  const single = curves.filter((curve) => !curve.limit).length === 1;
   const plot = new uPlot(
     {
-      width: parent.clientWidth || 400,
-      height: 200,
-      cursor: { drag: { x: false, y: false } },
+      ...size(),
+      padding: [10, 16, 0, 0],
+      legend: { show: false },
+      cursor: { y: false, drag: { x: true, y: false, setScale: false, dist: 5 } },
       axes: [
-        { ...axis, values: (_, ticks) => ticks.map(moment) },
-        { ...axis, incrs: steps, size: 74, values: (_, ticks) => ticks.map(unit) },
+        {
+          ...axis,
+          size: 24,
+          space: 70,
+          grid: { show: false },
+          values: (_, ticks, __, ___, step) => ticks.map((at) => moment(at, step)),
+        },
+        {
+          ...axis,
+          space: 24,
+          grid: { stroke: color('var(--line)'), width: 0.6 },
+          incrs: unit.startsWith('bytes') ? SIZES : undefined,
+          size: (_, texts) => 10 + 6.5 * Math.max(4, ...(texts ?? []).map((text) => text.length)),
+          values: (_, ticks) => ticks.map(UNITS[unit]),
+        },
       ],
-      scales: { y: { range: (_, __, most) => [0, (most || 1) * 1.1] } },
-      series: [
-        { value: (_, at) => (at ? new Date(at * 1000).toLocaleTimeString('sv') : '–') },
-        ...curves.map(({ name }, at) => ({
-          label: name,
-          stroke: COLORS[at % COLORS.length],
-          // Colour is not all that tells them apart.
-          dash: at < COLORS.length ? undefined : [6, 3],
-          width: 1.5,
-          value: (_: uPlot, value: number | null) => (value === null ? '–' : unit(value)),
-        })),
-      ],
-      hooks: {
-        draw: [
-          (plot) => {
-            const { ctx, bbox } = plot;
-            ctx.save();
-            ctx.strokeStyle = ctx.fillStyle = quiet ?? 'gray';
-            ctx.font = `${11 * devicePixelRatio}px ${style.fontFamily}`;
-            ctx.textAlign = 'left';
-            ctx.setLineDash([4, 4]);
-            for (const { at, text } of marks) {
-              const x = plot.valToPos(at, 'x', true);
-              if (x < bbox.left || x > bbox.left + bbox.width) continue;
-              ctx.beginPath();
-              ctx.moveTo(x, bbox.top);
-              ctx.lineTo(x, bbox.top + bbox.height);
-              ctx.stroke();
-              const room = bbox.left + bbox.width - x;
-              const wide = ctx.measureText(text).width + 8;
-              ctx.fillText(text, room < wide ? x - wide : x + 4, bbox.top + 12 * devicePixelRatio);
-            }
-            ctx.restore();
-          },
-        ],
+      scales: {
+        x: { range: [span.from / 1000, span.to / 1000] },
+        y: { range: (_, min, max) => [Math.min(0, min * 1.1), max > 0 ? max * 1.1 : 1] },
       },
+      series: [
+        {},
+        ...curves.map((curve, at): uPlot.Series => {
+          const { values, limit } = curve;
+          const stroke = color(colorOf(curve, at));
+          // A value between two gaps has no line.
+          const alone = [...values.keys()].filter(
+            (at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null,
+          );
+          return {
+            stroke,
+            fill: single && !limit ? `${colorOf(curve, at)}1f` : undefined,
+            dash: limit ? [6, 4] : undefined,
+            width: 1.5,
+            points: { show: false, filter: alone, size: 4, fill: stroke },
+          };
+        }),
+      ],
+      hooks: { draw: [drawMarks], setCursor: [hover], setSelect: [select] },
     },
-    [times, ...curves.map(({ values }) => values)] as uPlot.AlignedData,
+    [times, ...curves.map(({ values }) => values)],
     parent,
   );
-  const resized = new ResizeObserver(() =>
-    plot.setSize({ width: parent.clientWidth, height: 200 }),
-  );
+  const resized = new ResizeObserver(() => plot.setSize(size()));
   resized.observe(parent);
   return () => {
     resized.disconnect();

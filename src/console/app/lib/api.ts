@@ -67,8 +67,10 @@ export async function send(method: string, path: string, sent: Sent = {}): Promi
   if (response.ok) return response;
   const text = await response.text();
   try {
-    const problem = JSON.parse(text) as Schemas['ProblemDetails'];
-    throw new Refused(response.status, problem.code, problem.detail, problem.problems);
+    const problem = JSON.parse(text) as Schemas['ProblemDetails'] & { error?: string };
+    // The Prometheus API has `error`.
+    const detail = problem.error ?? problem.detail;
+    throw new Refused(response.status, problem.code, detail, problem.problems);
   } catch (error) {
     if (error instanceof Refused) throw error;
     throw new Refused(response.status, 'unknown', text || response.statusText);

@@ -34,15 +34,20 @@ export function go(address: string, replace = false): void {
   }
 }
 
-/** Changes parameters of the address; an empty one is removed. */
-export function choose(changes: Record<string, string | undefined>): void {
-  const query = new URLSearchParams(location.search);
+/** The address with other parameters; an empty one is removed. */
+export function changed(changes: Record<string, string | undefined>): string {
+  const query = new URLSearchParams(place.query);
   for (const [name, value] of Object.entries(changes)) {
     if (value) query.set(name, value);
     else query.delete(name);
   }
   const text = query.toString();
-  go(location.pathname + (text ? `?${text}` : ''), true);
+  return place.path + (text ? `?${text}` : '');
+}
+
+/** Changes parameters of the address, without a new entry in the history. */
+export function choose(changes: Record<string, string | undefined>): void {
+  go(changed(changes), true);
 }
 
 /** Follows links within the console without loading it again. */

@@ -37,7 +37,7 @@ export function palette(element: HTMLElement): Record<string, string> {
 export function tone(dot: Dot): string {
   if (['failed', 'lost'].includes(dot.state)) return 'bad';
   // Past moments only have a state.
-  if (dot.state === 'running') return dot.ready === false ? 'warn' : 'good';
+  if (dot.state === 'running') return dot.ready === false || dot.unstable ? 'warn' : 'good';
   return 'busy';
 }
 
@@ -72,12 +72,12 @@ export function draw(
 
   const lines = !hurry || scene.lines.length <= LINES_IN_A_HURRY;
   if (lines) {
-    for (const { from, to, open, unanswered } of scene.lines) {
+    for (const { from, to, connections, unanswered, via_proxy } of scene.lines) {
       const far = look.chosen !== undefined && look.chosen !== from.key && look.chosen !== to.key;
       context.globalAlpha = far ? 0.15 : 0.8;
       context.strokeStyle = color(unanswered > 0 ? 'bad' : 'quiet');
-      context.setLineDash(unanswered > 0 ? [6, 4] : []);
-      context.lineWidth = Math.min(6, 1 + Math.log2(1 + open) / 2);
+      context.setLineDash(unanswered > 0 ? [6, 4] : via_proxy ? [2, 3] : []);
+      context.lineWidth = Math.min(6, 1 + Math.log2(1 + connections) / 2);
       const [x1, y1] = [from.x + from.width, from.y + HEAD / 2 + 4];
       const [x2, y2] = [to.x, to.y + HEAD / 2 + 4];
       const bend = Math.max(30, Math.abs(x2 - x1) / 2);

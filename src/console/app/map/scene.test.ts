@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { tone } from './draw';
 import { CELL, type Dot, EDGE, HEAD, type Scene, at, byJob, byNode } from './scene';
 
 function dots(job: string, count: number): Dot[] {
@@ -61,6 +62,31 @@ test('ten thousand replicas have a place each, and are found there', () => {
   expect(found?.dot).toBe(box.dots[2 * box.columns + 1]);
   expect(at(scene, box.x + 1, box.y + 1)).toEqual({ box, dot: undefined });
   expect(at(scene, -5, 0)).toBeUndefined();
+});
+
+test('short connections and calls through the proxy have lines, and long names fit', () => {
+  const closed = { open: 0, recent: 60, unanswered: 0 };
+  const name = 'thumbnailer-of-the-shop';
+  const { lines } = byJob(
+    [...dots('web', 1), ...dots(name, 1)],
+    [
+      { project: 'default', job: 'web', to: '(proxy)', ...closed },
+      { project: '', job: '(proxy)', to: `default/${name}`, ...closed },
+    ],
+    1.6,
+  );
+  expect(lines.map(({ from, to, connections }) => [from.title, to.title, connections])).toEqual([
+    ['web', 'proxy', 60],
+    ['proxy', name, 60],
+  ]);
+  expect(lines[1]?.to.width).toBeGreaterThan(180);
+});
+
+test('a replica that runs between crashes is not green', () => {
+  expect(dots('web', 2).map((dot) => tone({ ...dot, unstable: dot.index > 0 }))).toEqual([
+    'good',
+    'warn',
+  ]);
 });
 
 test('places stay while a job grows a little or is updated', () => {

@@ -9,6 +9,8 @@ export interface Dot {
   state: string;
   version: number;
   ready?: boolean;
+  /** Its job has an ongoing incident. */
+  unstable?: boolean;
   used?: { cpu: number; memory: number } | null;
 }
 
@@ -16,6 +18,8 @@ export interface Connection {
   project: string;
   job: string;
   to: string;
+  recent?: number;
+  via_proxy?: boolean;
   open: number;
   unanswered: number;
 }
@@ -36,7 +40,9 @@ export interface Box {
 export interface Line {
   from: Box;
   to: Box;
-  open: number;
+  via_proxy?: boolean;
+  /** Open and recently closed. */
+  connections: number;
   unanswered: number;
 }
 
@@ -60,6 +66,10 @@ const LAYERED_MAX = 300;
 const OUTSIDE_MAX = 40;
 
 const COLUMNS_MIN = 7;
+/** The width that a box has for each letter of its title. */
+const LETTER = 8;
+/** Stands for callers of the proxy that are no job. */
+export const PROXY = '(proxy)';
 
 function box(key: string, title: string, dots: Dot[], inside = true): Box {
   // With room to grow: what is beside it only moves when there are half as many more.
@@ -67,7 +77,10 @@ function box(key: string, title: string, dots: Dot[], inside = true): Box {
   const room = Math.ceil(COLUMNS_MIN * 2 ** (steps / 2));
   const columns = Math.max(COLUMNS_MIN, Math.ceil(Math.sqrt(room * 1.8)));
   const rows = Math.ceil(room / columns);
-  const [width, height] = [columns * CELL + 2 * EDGE, rows * CELL + HEAD + EDGE];
+  const [width, height] = [
+    Math.max(columns * CELL, title.length * LETTER) + 2 * EDGE,
+    rows * CELL + HEAD + EDGE,
+  ];
   return { key, title, inside, x: 0, y: 0, width, height, columns, dots };
 }
 
@@ -166,15 +179,18 @@ export function byJob(dots: Dot[], connections: Connection[], ratio: number): Sc
   }
   const lines: Line[] = [];
   let outside = 0;
-  for (const { project, job, to, open, unanswered } of connections) {
-    const from = known.get(`${project}/${job}`);
+  if (connections.some(({ job }) => job === PROXY))
+    known.set(PROXY, box(PROXY, 'proxy', [], false));
+  for (const { project, job, to, open, recent = 0, unanswered, via_proxy } of connections) {
+    const from = known.get(job === PROXY ? PROXY : `${project}/${job}`);
     let target = known.get(to);
     if (!target && from && outside < OUTSIDE_MAX) {
       outside += 1;
       target = box(to, to, [], false);
       known.set(to, target);
     }
-    if (from && target && from !== target) lines.push({ from, to: target, open, unanswered });
+    if (from && target && from !== target)
+      lines.push({ from, to: target, connections: open + recent, unanswered, via_proxy });
   }
   const boxes = [...known.values()].sort(byName);
   const talking = new Set(lines.flatMap(({ from, to }) => [from, to]));

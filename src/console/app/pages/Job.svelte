@@ -5,18 +5,21 @@
   import { look } from '../lib/live.svelte';
   import { now } from '../lib/now.svelte';
   import { controlAll, inputs, start } from '../lib/runs';
+  import { range } from '../lib/range.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, jobName, jobPath } from '../lib/words';
+  import { age, count, jobName, jobPath, localTimes } from '../lib/words';
   import Command from '../parts/Command.svelte';
   import Deployment from '../parts/Deployment.svelte';
-  import EventList from '../parts/EventList.svelte';
+  import EventSearch from '../parts/EventSearch.svelte';
   import Failure from '../parts/Failure.svelte';
+  import Incidents from '../parts/Incidents.svelte';
   import JobFile from '../parts/JobFile.svelte';
   import Logs from '../parts/Logs.svelte';
   import Replicas from '../parts/Replicas.svelte';
   import Runs from '../parts/Runs.svelte';
   import Schedules from '../parts/Schedules.svelte';
   import State from '../parts/State.svelte';
+  import TimeRange from '../parts/TimeRange.svelte';
   import Usage from '../parts/Usage.svelte';
   import Versions from '../parts/Versions.svelte';
 
@@ -24,7 +27,9 @@
   // Another job has another page.
   // svelte-ignore state_referenced_locally
   const view = look('job', { project, name: job });
-  const status = $derived(view.data?.status);
+  const status = $derived(view.problem ? undefined : view.data?.status);
+  /** Tabs with a time range. What they show outlives the job. */
+  const HISTORY = ['logs', 'usage', 'events'];
   const workflow = $derived(status?.type === 'workflow');
   /** Beside the schedules there is a button already. */
   const pauses = $derived.by(() => {
@@ -41,7 +46,7 @@
       ['versions', 'Versions'],
       ['file', 'Job file'],
       ['events', 'Events'],
-    ].filter((pair) => pair.length === 2),
+    ].filter(([path]) => path !== undefined && (status || HISTORY.includes(path))),
   );
   const news = $derived(
     (status?.deployments ?? []).filter(
@@ -61,7 +66,9 @@
   <div class="row apart">
     <h1 tabindex="-1">
       {name}
-      {#if status}<State word={status.state} />{/if}
+      {#if status}<State
+          word={status.incident && status.state === 'running' ? 'unstable' : status.state}
+        />{/if}
     </h1>
     {#if status && session.may('control:job')}
       <div class="row">
@@ -83,7 +90,9 @@
         {:else}
           <button onclick={() => talk.ask(restart({ project, job }))}>Restart</button>
         {/if}
-        <button onclick={() => talk.ask(rollback({ project, job }))}>Roll back</button>
+        {#if status.can_roll_back}<button onclick={() => talk.ask(rollback({ project, job }))}>
+            Roll back
+          </button>{/if}
         {#if session.may('write:job')}
           <button class="danger" onclick={() => talk.ask(stop({ project, job }))}>Stop</button>
         {/if}
@@ -92,47 +101,66 @@
   </div>
 
   {#if view.problem}
-    <p>{view.problem}. <a href="/ui/jobs">All jobs</a></p>
+    <p class="card">
+      {view.problem}. The logs, usage and events of a deleted job remain until they expire.
+      <a href="/ui/jobs">All jobs</a>
+    </p>
   {:else if status}
     <div class="card stack tight">
-      <p class="sentence">{status.sentence}</p>
+      <p class="sentence">{localTimes(status.sentence)}</p>
+      {#if status.incident && !status.sentence?.includes(status.incident)}<p class="bad">
+          {localTimes(status.incident)}
+        </p>{/if}
       <p class="quiet">
         {status.type} job, version {status.version}, changed {age(now.ms, status.changed_at)} ago
+        {#if status.restarts}· {count(status.restarts, 'restart')}{/if}
+        {#if status.oom_kills}· {count(status.oom_kills, 'kill')} for memory{/if}
       </p>
+      {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
+        <p>
+          <span class="quiet">Port {port} is exposed at</span> <code>{places.join(', ')}</code>
+          {#if rules?.length}<span class="quiet">with {rules.join(', ')}</span>{/if}
+        </p>
+        {#each problems ?? [] as problem, index (index)}<p class="callout">{problem}</p>{/each}
+      {/each}
       {#each status.warnings ?? [] as warning, index (index)}
-        <p>Warning: {warning}</p>
+        <p class="callout">Warning: {localTimes(warning)}</p>
       {/each}
       {#each view.data?.next_steps ?? [] as step (step.command)}
         <p class="row"><Command text={step.command} /> <span class="quiet">{step.why}</span></p>
       {/each}
     </div>
-    <nav aria-label="About {name}">
-      {#each tabs as [path = '', title] (path)}
-        <a href={jobPath({ project, job }, path)} aria-current={path === tab ? 'page' : undefined}>
-          {title}
-        </a>
-      {/each}
-    </nav>
+  {/if}
+  {#if status || view.problem}<div class="row tabs">
+      <nav aria-label="About {name}">
+        {#each tabs as [path = '', title] (path)}
+          <a
+            href={range.link(jobPath({ project, job }, path))}
+            aria-current={path === tab ? 'page' : undefined}
+          >
+            {title}
+          </a>
+        {/each}
+      </nav>
+      {#if HISTORY.includes(tab)}<TimeRange length={tab === 'usage' ? '1h' : ''} />{/if}
+    </div>
     {#if tab === 'logs'}
       <Logs {project} {job} />
     {:else if tab === 'usage'}
-      <Usage
-        {project}
-        {job}
-        deployments={status.deployments ?? []}
-        replicas={Object.values(view.data?.replicas ?? {})}
-      />
-    {:else if tab === 'versions'}
+      {#if session.may('read:metrics')}<Usage {project} {job} />{:else}<p class="quiet">
+          Charts need the permission <code>read:metrics</code>.
+        </p>{/if}
+    {:else if status && tab === 'versions'}
       <Versions {project} {job} version={status.version} />
-    {:else if tab === 'file'}
+    {:else if status && tab === 'file'}
       {#await jobFile({ project, job }) then text}
         <JobFile {project} {text} />
       {:catch error}
         <p class="bad">{message(error)}</p>
       {/await}
     {:else if tab === 'events'}
-      <div class="card"><EventList query={{ job: `${project}/${job}` }} most={500} /></div>
-    {:else}
+      <EventSearch job="{project}/{job}" />
+    {:else if status}
       {#each news as row (row.id)}<div class="card"><Deployment {row} /></div>{/each}
       {#if failures.length > 0}
         <section class="card stack">
@@ -142,6 +170,7 @@
           {/each}
         </section>
       {/if}
+      <Incidents title="Incidents" incidents={status.incidents ?? []} />
       {#if workflow}
         {#if status.schedules?.length}<Schedules rows={status.schedules} />{/if}
         <Runs runs={status.runs ?? []} empty="No runs yet." />
@@ -172,14 +201,16 @@
     font-size: 15px;
     overflow-wrap: anywhere;
   }
+  .tabs {
+    border-bottom: 1px solid var(--line);
+  }
   nav {
     display: flex;
     gap: 4px;
     overflow-x: auto;
-    border-bottom: 1px solid var(--line);
   }
   nav a {
-    padding: 7px 12px;
+    padding: 12px;
     color: var(--quiet);
     white-space: nowrap;
   }

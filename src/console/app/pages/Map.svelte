@@ -3,13 +3,16 @@
   import { look } from '../lib/live.svelte';
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
+  import { iso, parseTime } from '../lib/range';
+  import { advancing, range } from '../lib/range.svelte';
   import { session } from '../lib/session.svelte';
-  import { bytes, clock, count, jobPath, nodePath, replicaName, round } from '../lib/words';
+  import { bytes, clock, cores, count, jobPath, nodePath, replicaName } from '../lib/words';
   import Picture from '../map/Picture.svelte';
   import { type Colour, type Eye, matches } from '../map/draw';
-  import { type Box, type Dot, at, byJob, byNode } from '../map/scene';
+  import { type Box, type Dot, PROXY, at, byJob, byNode } from '../map/scene';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
+  import TimeRange from '../parts/TimeRange.svelte';
 
   const view = look('map', { project: session.project });
   const query = (name: string, usual: string) => place.query.get(name) ?? usual;
@@ -17,32 +20,35 @@
   const colour = $derived(query('colour', 'health') as Colour);
   const text = $derived(query('find', ''));
   const asTable = $derived(query('show', '') === 'table');
-  /** Minutes before now. */
-  const back = $derived(Number(query('back', '0')));
+  const time = advancing('1h');
+  /** The moment within the range, by default its end; none for now. */
+  const moment = $derived(
+    parseTime(query('at', ''), Date.now()) ?? (time.span.live ? undefined : time.span.to),
+  );
+  /** The slider counts measurements back from the end of the range. */
+  const STEP_MS = 15_000;
 
   function live(jobs: Schemas['MapView']['jobs']): Dot[] {
+    const crashing = new Set(view.data?.unstable);
     return Object.entries(jobs).flatMap(([key, replicas]) => {
       const [project = '', job = ''] = key.split('/');
-      return Object.entries(replicas).map(([id, dot]) => ({ id, project, job, ...dot }));
+      const unstable = crashing.has(key);
+      return Object.entries(replicas).map(([id, dot]) => ({ id, project, job, unstable, ...dot }));
     });
   }
 
   let past = $state.raw<Schemas['MapReply']>();
   let problem = $state('');
   $effect(() => {
-    if (back === 0) {
+    if (moment === undefined) {
       past = undefined;
       problem = '';
       return;
     }
     const stop = new AbortController();
-    const moment = new Date(Date.now() - back * 60_000).toISOString();
+    const at = iso(Math.min(moment, Date.now()));
     const wait = setTimeout(() => {
-      get<Schemas['MapReply']>(
-        '/v1/map',
-        { at: moment, project: session.project },
-        stop.signal,
-      ).then(
+      get<Schemas['MapReply']>('/v1/map', { at, project: session.project }, stop.signal).then(
         (reply) => ([past, problem] = [reply, reply.gaps?.join('; ') ?? '']),
         (error: unknown) => stop.signal.aborted || (problem = message(error)),
       );
@@ -78,7 +84,7 @@
     <h1 tabindex="-1">Map</h1>
     <span class="quiet" role="status">
       {count(found, 'replica')}{#if past}, as of {clock(past.at, now.ms)}{/if}
-    </span>
+    </span><TimeRange length="1h" />
   </div>
   <div class="row">
     <select
@@ -108,41 +114,50 @@
       value={text}
       oninput={(event) => choose({ find: event.currentTarget.value })}
     />
-    <label class="row time">
-      <span>{back ? `${Math.floor(back / 60)}h ${back % 60}m ago` : 'Now'}</span>
-      <input
-        type="range"
-        min="-1440"
-        max="0"
-        step="5"
-        value={-back}
-        aria-label="Time, in minutes before now"
-        oninput={(event) => choose({ back: String(-Number(event.currentTarget.value) || '') })}
-      />
-    </label>
     <button onclick={() => choose({ show: asTable ? undefined : 'table' })}>
       {asTable ? 'As a map' : 'As a table'}
     </button>
     {#if eye && !asTable}<button onclick={() => (eye = undefined)}>Whole map</button>{/if}
+  </div>
+  <div class="row time">
+    <span class="quiet">{clock(time.span.from, now.ms)}</span>
+    <input
+      type="range"
+      min={Math.ceil((time.span.from - time.span.to) / STEP_MS)}
+      max="0"
+      value={moment ? Math.round((moment - time.span.to) / STEP_MS) : 0}
+      aria-label="Moment"
+      aria-valuetext={moment ? clock(moment, now.ms) : 'now'}
+      oninput={({ currentTarget: { valueAsNumber: steps } }) =>
+        choose({ at: steps ? iso(time.span.to + steps * STEP_MS) : '' })}
+    />
+    <span class="quiet">{time.span.live ? 'now' : clock(time.span.to, now.ms)}</span>
   </div>
   {#if problem}<p class="quiet" role="alert">{problem}</p>{/if}
   {#if asTable}
     <Table
       label="Connections"
       rows={connections}
-      id={(row: Line) => `${row.project}/${row.job}>${row.to}`}
+      id={(row: Line) => `${row.project}/${row.job}>${row.to} ${row.via_proxy}`}
       empty="No job talks to another one."
       columns={[
         { title: 'Job', value: (row) => row.job },
         { title: 'Talks to', value: (row) => row.to },
         { title: 'Open', value: (row) => row.open, number: true },
+        { title: 'Closed in the last minute', value: (row) => row.recent ?? 0, number: true },
         { title: 'Unanswered', value: (row) => row.unanswered, number: true },
       ]}
     >
       {#snippet cells(row: Line)}
-        <td><a href={jobPath(row)}>{row.job}</a></td>
-        <td>{row.to.replace(/^default\//, '')}</td>
+        <td>
+          {#if row.job === PROXY}{PROXY}{:else}<a href={range.link(jobPath(row))}>{row.job}</a>{/if}
+        </td>
+        <td>
+          {row.to.replace(/^default\//, '')}
+          {#if row.via_proxy}<span class="quiet">through the proxy</span>{/if}
+        </td>
         <td class="number">{row.open}</td>
+        <td class="number">{row.recent ?? 0}</td>
         <td class="number">{row.unanswered}</td>
       {/snippet}
     </Table>
@@ -162,25 +177,30 @@
         {@const { box, dot } = chosen}
         <aside class="card stack tight" aria-live="polite">
           {#if dot}
-            <p><strong>{replicaName(dot)}</strong> <State word={dot.state} /></p>
+            <p>
+              <strong>{replicaName(dot)}</strong>
+              <State word={dot.unstable && dot.state === 'running' ? 'unstable' : dot.state} />
+            </p>
             <p class="quiet">version {dot.version}, {dot.id}</p>
             {#if dot.used}
-              <p>{round(dot.used.cpu, 2)} cores, {bytes(dot.used.memory)}</p>
+              <p>CPU {cores(dot.used.cpu)}, {bytes(dot.used.memory)}</p>
             {/if}
             <p class="row">
-              <a href={jobPath(dot)}>Job</a>
-              {#if session.may('read:node')}<a href={nodePath(dot.node)}>{dot.node}</a>{/if}
+              <a href={range.link(jobPath(dot))}>Job</a>
+              {#if session.may('read:node')}<a href={range.link(nodePath(dot.node))}>
+                  {dot.node}
+                </a>{/if}
               {#if session.may('logs:job')}
-                <a href="{jobPath(dot, 'logs')}?replica={dot.index}">Logs</a>
+                <a href={range.link(jobPath(dot, 'logs'), { replica: dot.index })}>Logs</a>
               {/if}
             </p>
           {:else}
             <p><strong>{box.title}</strong></p>
             <p>{count(box.dots.length, 'replica')}</p>
             {#if by === 'node'}
-              <a href={nodePath(box.key)}>Node</a>
+              <a href={range.link(nodePath(box.key))}>Node</a>
             {:else if box.dots[0]}
-              <a href={jobPath(box.dots[0])}>Job</a>
+              <a href={range.link(jobPath(box.dots[0]))}>Job</a>
             {/if}
           {/if}
         </aside>
@@ -191,28 +211,29 @@
       {#if colour === 'health'}
         <State word="ready" />
         <State word="starting" />
-        <State word="pending" text="not ready" />
+        <State word="pending" text="not ready or unstable" />
         <State word="failed" />
       {:else}
         <span class="heat"></span> little to much, compared with the others
       {/if}
+      {#if scene.lines.some((line) => line.via_proxy)}<span>┈ through the proxy</span>{/if}
     </p>
   {/if}
 </div>
 
 <style>
-  .time span {
-    min-width: 90px;
-    text-align: right;
+  .time {
+    margin: -8px 0;
+    font-size: 12px;
   }
   .time input {
-    width: 200px;
+    flex: 1;
     padding: 0;
     accent-color: var(--button);
   }
   .frame {
     position: relative;
-    height: max(340px, calc(100vh - 250px));
+    height: max(340px, calc(100vh - 285px));
     border: 1px solid var(--line);
     border-radius: var(--round);
     overflow: hidden;

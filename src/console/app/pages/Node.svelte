@@ -3,12 +3,15 @@
   import { talk } from '../lib/ask.svelte';
   import { look } from '../lib/live.svelte';
   import { now } from '../lib/now.svelte';
+  import { nodePanels } from '../lib/panels';
   import { session } from '../lib/session.svelte';
-  import { age, bytes, round } from '../lib/words';
+  import { age, bytes, cores, localTimes, round } from '../lib/words';
   import Bar from '../parts/Bar.svelte';
+  import Charts from '../parts/Charts.svelte';
   import EventList from '../parts/EventList.svelte';
   import Replicas from '../parts/Replicas.svelte';
   import State from '../parts/State.svelte';
+  import TimeRange from '../parts/TimeRange.svelte';
 
   let { name }: { name: string } = $props();
   // Another node has another page.
@@ -44,12 +47,12 @@
   {#if view.problem}
     <p>{view.problem}. <a href="/ui/nodes">All nodes</a></p>
   {:else if status}
-    {#if status.reason}<p class="card">{status.reason}</p>{/if}
+    {#if status.reason}<p class="card">{localTimes(status.reason)}</p>{/if}
     {#if status.drain}
       <section class="card stack tight">
         <h2>Drains for {age(now.ms, status.drain.since)}</h2>
         {#each status.drain.left ?? [] as left (left.allocation)}
-          <p>{left.allocation}: {left.message}</p>
+          <p>{left.allocation}: {localTimes(left.message)}</p>
         {:else}
           <p>Everything has moved; the host can be switched off.</p>
         {/each}
@@ -59,9 +62,8 @@
       <section class="card stack tight">
         <Bar
           label="CPU"
-          text="{status.usage ? round(status.usage.cpu_used, 1) : '–'} used, {round(
+          text="{status.usage ? cores(status.usage.cpu_used) : '–'} used, {cores(
             status.allocated.cpu_milli / 1000,
-            1,
           )} reserved of {round(status.resources.cpu_milli / 1000, 1)} cores"
           reserved={status.allocated.cpu_milli / (status.resources.cpu_milli || 1)}
           used={((status.usage?.cpu_used ?? 0) * 1000) / (status.resources.cpu_milli || 1)}
@@ -91,6 +93,11 @@
       </dl>
     </div>
     <Replicas on="node" replicas={view.data?.replicas ?? {}} used={view.data?.used ?? {}} />
+    <div class="row">
+      <h2>History</h2>
+      <TimeRange length="1h" />
+    </div>
+    {#if session.may('read:metrics')}<Charts panels={nodePanels(name)} node={name} />{/if}
     <section class="card stack tight">
       <h2>Events</h2>
       <EventList query={{ node: name }} most={20} />

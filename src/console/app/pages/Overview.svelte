@@ -1,18 +1,24 @@
 <script lang="ts">
   import type { Schemas } from '../lib/api';
   import { look } from '../lib/live.svelte';
+  import { range } from '../lib/range.svelte';
   import { session } from '../lib/session.svelte';
-  import { bytes, count, jobPath, nodePath, round, runPath } from '../lib/words';
+  import { bytes, cores, count, jobPath, localTimes, nodePath, round, runPath } from '../lib/words';
   import Bar from '../parts/Bar.svelte';
   import Command from '../parts/Command.svelte';
   import Deployment from '../parts/Deployment.svelte';
-  import EventList from '../parts/EventList.svelte';
   import State from '../parts/State.svelte';
+  import TimeRange from '../parts/TimeRange.svelte';
 
   const view = look('overview', { project: session.project });
   const data = $derived(view.data);
   const attention = $derived(Object.entries(data?.attention ?? {}));
   const deployments = $derived(Object.values(data?.deployments ?? {}));
+  const failed = $derived(data?.incidents);
+  const incidents = $derived(
+    Object.values(failed ?? {}).sort((a, b) => b.last_at.localeCompare(a.last_at)),
+  );
+  const failedJobs = $derived(new Set(incidents.map((row) => jobPath(row))).size);
   const sum = (counts: Record<string, number> = {}) =>
     Object.values(counts).reduce((sum, count) => sum + count, 0);
   const [jobs, nodes] = $derived([sum(data?.jobs), sum(data?.nodes)]);
@@ -36,12 +42,13 @@
           No leader: nothing can be changed
         {:else if attention.some(([, one]) => one.urgency === 'failing')}
           {count(attention.length, 'thing needs', 'things need')} attention
-        {:else if jobs === 0}
+        {:else if failedJobs > 0}{count(failedJobs, 'job')} failed in the last 24 hours{:else if jobs === 0}
           Nothing runs here yet
         {:else}
           All is well
         {/if}
       </h1>
+      <TimeRange length="3h" />
       {#if session.may('write:job')}<a class="button first" href="/ui/run">Run a job</a>{/if}
     </div>
 
@@ -62,7 +69,9 @@
             />
             <div class="stack tight">
               <p>
-                {#if link(one)}<a href={link(one)}>{one.sentence}</a>{:else}{one.sentence}{/if}
+                {#if link(one)}<a href={link(one)}>{localTimes(one.sentence)}</a>{:else}{localTimes(
+                    one.sentence,
+                  )}{/if}
               </p>
               {#if one.next_step}
                 <p class="row">
@@ -88,6 +97,10 @@
         <p><a href="/ui/manual/start">The first five minutes</a></p>
       </div>
     {/if}
+
+    {#if jobs > 0 || failedJobs > 0}{#await import('../parts/Recent.svelte') then { default: Recent }}<Recent
+          {incidents}
+        />{/await}{/if}
 
     <div class="grid">
       <section class="card stack tight">
@@ -117,9 +130,8 @@
           <h2>Capacity</h2>
           <Bar
             label="CPU"
-            text="{round(capacity.used.cpu, 1)} used, {round(
+            text="{cores(capacity.used.cpu)} used, {cores(
               capacity.reserved.cpu_milli / 1000,
-              1,
             )} reserved of {round(capacity.total.cpu_milli / 1000, 1)} cores"
             reserved={capacity.reserved.cpu_milli / (capacity.total.cpu_milli || 1)}
             used={(capacity.used.cpu * 1000) / (capacity.total.cpu_milli || 1)}
@@ -150,8 +162,11 @@
     {/if}
 
     <section class="card stack tight">
-      <h2><a href="/ui/events">Latest events</a></h2>
-      <EventList query={{ project: session.project }} most={10} />
+      <h2><a href={range.link('/ui/events')}>Latest events</a></h2>
+      {#await import('../parts/EventList.svelte') then { default: EventList }}<EventList
+          query={{ project: session.project }}
+          most={10}
+        />{/await}
     </section>
   </div>
 {/if}

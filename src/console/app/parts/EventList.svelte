@@ -1,135 +1,125 @@
-<!-- Events as they happen, the newest first. -->
+<!-- The events of the time range, newest first. -->
 <script lang="ts">
-  import { untrack } from 'svelte';
-  import { type Schemas, get, socket } from '../lib/api';
+  import { type Sent, address } from '../lib/api';
+  import { type EventRow, fold, outcome } from '../lib/events';
+  import { EventFeed } from '../lib/feed.svelte';
   import { now } from '../lib/now.svelte';
-  import { clock, jobName, jobPath, nodePath, projectPath } from '../lib/words';
+  import { pinned } from '../lib/range';
+  import { range } from '../lib/range.svelte';
+  import { session } from '../lib/session.svelte';
+  import { clock, count, jobPath, localTimes, nodePath, projectPath } from '../lib/words';
   import State from './State.svelte';
 
   interface Props {
-    query?: Record<string, string | undefined>;
+    query: Sent['query'];
+    /** Events per page. */
     most: number;
-    /** Only those that have this text. */
-    text?: string;
+    /** Whether repeats are one row. */
+    folded?: boolean;
   }
-  let { query = {}, most, text = '' }: Props = $props();
-  type Event = Schemas['EventRow'];
-  let events = $state.raw<Event[]>([]);
-  let read = $state(false);
+  let { query, most, folded = true }: Props = $props();
+  const feed = $derived(new EventFeed(query, range.span(), most));
+  $effect(() => feed.start());
+  const rows = $derived(folded ? fold(feed.events) : feed.events.map((event) => [event] as const));
 
-  /** Where the list begins; further back only if there are too few. */
-  const HOURS = [1, 24, undefined];
-
-  $effect(() => {
-    let [ended, since]: [boolean, number | undefined] = [false, undefined];
-    let stream: WebSocket | undefined;
-    const add = (more: Event[]) => (events = [...more.reverse(), ...events].slice(0, most));
-    /** All events from a time, or after the last known one. */
-    const catchUp = async (hours?: number): Promise<void> => {
-      let from = hours && new Date(Date.now() - hours * 3_600_000).toISOString();
-      while (!ended) {
-        const begin = from ? { since_time: from } : { since };
-        const page = await get<Schemas['EventPage']>('/v1/events', {
-          ...query,
-          ...begin,
-          follow: false,
-          limit: 1000,
-        });
-        add(page.items);
-        if (page.next_since === since) return;
-        [since, from] = [page.next_since, undefined];
-      }
-    };
-    const begin = async (): Promise<void> => {
-      try {
-        for (const hours of read ? [undefined] : HOURS) {
-          if (!read) [events, since] = [[], undefined];
-          await catchUp(hours);
-          if (events.length >= most) break;
-        }
-        read = true;
-      } catch {
-        // The stream tells when the server is there again.
-      }
-      if (ended) return;
-      stream = socket('/v1/events', { ...query, since });
-      stream.onmessage = (message: MessageEvent<string>) => {
-        const event = JSON.parse(message.data) as Event;
-        since = event.index;
-        add([event]);
-      };
-      stream.onclose = () => ended || setTimeout(() => void begin(), 1_000);
-    };
-    // Its own list is no reason to begin again.
-    untrack(() => void begin());
-    return () => {
-      ended = true;
-      stream?.close();
-    };
-  });
-
-  const shown = $derived(
-    text ? events.filter((event) => JSON.stringify(event).includes(text)) : events,
-  );
-  const subject = (event: Event) =>
-    [event.kind, event.replica === undefined ? undefined : `replica ${event.replica}`]
-      .filter(Boolean)
-      .join(' ');
+  function link({ kind, project, job, node, path }: EventRow): string | undefined {
+    if (kind === 'project' && project) return projectPath(project);
+    if (project && job && !path) return range.link(jobPath({ project, job }));
+    return node ? range.link(nodePath(node)) : undefined;
+  }
+  function logs({ project, job, replica, at }: EventRow): string {
+    return address(jobPath({ project: project ?? undefined, job: job ?? '' }, 'logs'), {
+      replica: replica ?? undefined,
+      ...pinned(Date.parse(at) - 300_000, Date.parse(at) + 1_000),
+    });
+  }
 </script>
 
-{#if shown.length === 0}
-  <p class="quiet">{read ? 'No events.' : ''}</p>
-{:else}
-  <ol>
-    {#each shown as event (event.index)}
-      <li>
-        <time class="quiet" datetime={event.at}>{clock(event.at, now.ms)}</time>
-        <span class="what">
-          {#if event.kind === 'project' && event.project}
-            <a href={projectPath(event.project)}>{event.project}</a>
-          {:else if event.path}
-            {jobName({ project: event.project ?? 'default', job: event.path })}
-          {:else if event.job}
-            <a href={jobPath({ project: event.project ?? 'default', job: event.job })}>
-              {jobName({ project: event.project ?? 'default', job: event.job })}{event.replica ===
-              undefined
-                ? ''
-                : `.${event.replica}`}
-            </a>
-          {:else if event.node}
-            <a href={nodePath(event.node)}>{event.node}</a>
-          {:else}{subject(event)}{/if}
-          {event.kind === 'allocation' ? '' : event.kind}
-          {['message', 'status'].includes(event.change) ? '' : event.change}
-          {#if event.state && event.state !== event.change}<State word={event.state} />{/if}
-          {#if event.message}<span class="quiet">{event.message}</span>{/if}
-        </span>
-      </li>
-    {/each}
-  </ol>
-{/if}
+<div class="stack tight">
+  {#if feed.problem}<p class="bad" role="alert">{feed.problem}</p>{/if}
+  {#if rows.length > 0}
+    <ol aria-label="Events">
+      {#each rows as group (group[0].index)}
+        {@const event = group[0]}
+        {@const word = outcome(event)}
+        <li>
+          <time class="quiet" datetime={event.at}>{clock(event.at, now.ms)}</time>
+          <span class="subject">
+            {#if link(event)}<a href={link(event)}>{event.subject}</a>{:else}{event.subject}{/if}
+            {#if event.node && event.kind !== 'node'}<span class="quiet">on {event.node}</span>{/if}
+          </span>
+          <State
+            word={event.failure ? 'failed' : word}
+            text={event.kind === 'allocation' ? word : `${event.kind} ${word}`}
+          />
+          <span>
+            <span class:quiet={!event.failure}>
+              {localTimes(event.message) || (event.version ? `version ${event.version}` : '')}
+            </span>
+            {#if group.length > 1}<small>
+                {group.length} times since {clock(group.at(-1)?.at ?? 0, now.ms)}
+              </small>{/if}
+            {#if event.failure && event.job && session.may('logs:job')}<a href={logs(event)}>
+                Output
+              </a>{/if}
+          </span>
+        </li>
+      {/each}
+    </ol>
+  {:else if !feed.problem}
+    <p class="quiet">{feed.loading ? 'Loading…' : 'No events.'}</p>
+  {/if}
+  {#if feed.earlier > 0}
+    <p class="row quiet">
+      {count(feed.earlier, 'earlier event is', 'earlier events are')} not shown.
+      <button class="small" disabled={feed.loading} onclick={() => feed.loadEarlier()}>
+        Load more
+      </button>
+    </p>
+  {:else if feed.keptSince}
+    <p class="quiet">Events before {clock(feed.keptSince, now.ms)} have expired.</p>
+  {/if}
+</div>
 
 <style>
   ol {
+    display: grid;
+    grid-template-columns: max-content fit-content(30%) max-content minmax(0, 1fr);
+    column-gap: 20px;
     list-style: none;
     margin: 0;
     padding: 0;
   }
   li {
-    display: flex;
-    gap: 14px;
-    padding: 4px 0;
+    display: grid;
+    grid-column: 1 / -1;
+    grid-template-columns: subgrid;
+    padding: 5px 0;
+    overflow-wrap: anywhere;
+  }
+  li + li {
     border-top: 1px solid var(--line);
   }
-  li:first-child {
-    border: 0;
-  }
   time {
-    flex: none;
     font-variant-numeric: tabular-nums;
   }
-  .what {
-    overflow-wrap: anywhere;
-    min-width: 0;
+  .subject a {
+    color: inherit;
+  }
+  small {
+    padding: 1px 8px;
+    border-radius: 10px;
+    background: var(--raised);
+    white-space: nowrap;
+  }
+  @media (max-width: 900px) {
+    ol {
+      display: block;
+    }
+    li {
+      display: flex;
+      flex-wrap: wrap;
+      gap: 4px 12px;
+    }
   }
 </style>

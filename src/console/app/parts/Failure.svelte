@@ -3,7 +3,7 @@
   import type { Schemas } from '../lib/api';
   import { pieces } from '../lib/ansi';
   import { now } from '../lib/now.svelte';
-  import { age, count, replicaName } from '../lib/words';
+  import { age, count, localTimes, replicaName } from '../lib/words';
 
   interface Props {
     job: { project: string; job: string };
@@ -26,7 +26,7 @@
     {#if failure.version}<span class="quiet">version {failure.version}</span>{/if}
     <span class="quiet">{ended}</span>
   </p>
-  {#if failure.error}<p class="bad">{failure.error}</p>{/if}
+  {#if failure.error}<p class="bad">{localTimes(failure.error)}</p>{/if}
   {#if failure.output_tail}
     <pre>{pieces(failure.output_tail)
         .map((piece) => piece.text)
