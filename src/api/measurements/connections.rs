@@ -37,8 +37,8 @@ pub(super) async fn connections(
     let of_proxies = |name: &str| format!("{name}{{{REPLICA}=''}}");
     let queries = [of_proxies(PROXY_CALLERS), recent(&of_proxies(PROXY_CALLERS_CLOSED))];
     let proxied = counts(reader, when, &format!("{PROJECT}, {JOB}, source, to"), &queries).await;
-    reader.projects = scope.into_set();
-    Ok(join(&calls, &sources, &proxied?, &reader.projects))
+    reader.projects = scope.clone();
+    Ok(join(&calls, &sources, &proxied?, &scope.map_or(ProjectScope::All, ProjectScope::Only)))
 }
 
 /// The sums of queries, which are in the order of [`EdgeCounts`].

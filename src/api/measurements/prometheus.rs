@@ -114,7 +114,7 @@ where
         let timeout = params.timeout()?;
         let history = history(context).map_err(|problem| bad_request(problem.detail))?;
         let work = |mut reader: MetricsReader| {
-            reader.projects = params.1.clone();
+            reader.projects = params.1.clone().into_set();
             work(reader, params, now)
         };
         let Some(done) = run_in_queue(history, (&context.work.queries, timeout), work).await else {
