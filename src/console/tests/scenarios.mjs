@@ -109,6 +109,7 @@ async function every_page(page) {
   const pages = ['/', '/ui/jobs', '/ui/map', '/ui/map?show=table', '/ui/nodes', '/ui/nodes/n1'];
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
   pages.push('/ui/projects', '/ui/projects/default?project=default');
+  pages.push('/ui/logs', '/ui/metrics');
   pages.push('/ui/servers', '/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),

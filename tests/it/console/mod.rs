@@ -179,17 +179,26 @@ fn a_migration_is_watched() {
 
 #[test]
 fn a_browser_logs_in_by_name_and_keeps_half_of_the_token() {
+    drive_with_token("login", "viewer");
+}
+
+#[test]
+fn secrets_tokens_servers_and_volumes_have_pages() {
+    drive_with_token("administration", "admin");
+}
+
+fn drive_with_token(scenario: &str, role: &str) {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     cluster.server("s1", &["--tls-name", "console.example"]);
     wait_until("a leader", LONG, || cluster.http("s1").try_get("/readyz").map(|_| ()));
-    let request = json!({ "name": "watcher", "role": "viewer" });
+    let request = json!({ "name": "watcher", "role": role });
     let reply = cluster.http("s1").json("POST", "/v1/tokens", &request).ok().value();
     let address = cluster.api_address("s1");
     let (host, port) = address.rsplit_once(':').unwrap();
     drive(
         &cluster,
-        "login",
+        scenario,
         &[
             ("ORCH_CONSOLE", &format!("https://console.example:{port}")),
             ("ORCH_CONSOLE_RULES", &format!("MAP console.example {host}")),

@@ -38,7 +38,7 @@
     { title: 'Version', value: (row) => row.version, number: true, wide: true },
     { title: 'CPU', value: (row) => of(row)?.cpu ?? 0, number: true, wide: true },
     { title: 'Memory', value: (row) => of(row)?.memory ?? 0, number: true, wide: true },
-    { title: 'Restarts', value: (row) => row.restarts, number: true, wide: true },
+    { title: 'Restarts', value: (row) => row.replica_restarts ?? row.restarts, number: true, wide: true },
     { title: 'Started', value: (row) => row.started_at ?? '', number: true, wide: true },
     { title: 'Message', wide: true },
     { title: 'Look inside' },
@@ -57,7 +57,7 @@
     <td class="number wide">{row.version}</td>
     <td class="number wide">{of(row) ? cores(of(row)?.cpu ?? 0) : '–'}</td>
     <td class="number wide">{of(row) ? bytes(of(row)?.memory ?? 0) : '–'}</td>
-    <td class="number wide">{row.restarts}</td>
+    <td class="number wide">{row.replica_restarts ?? row.restarts}</td>
     <td class="number wide">{row.started_at ? `${age(now.ms, row.started_at)} ago` : '–'}</td>
     <td class="wide quiet rest" title={localTimes(row.message)}>{localTimes(row.message)}</td>
     <td>
