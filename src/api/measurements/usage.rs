@@ -151,10 +151,10 @@ async fn usage(
     (since, moment): (Option<(i64, i64)>, Timestamp),
     sees_nodes: bool,
 ) -> Result<UsageReply, Problem> {
-    reader.metrics.projects = filter.projects.clone();
+    reader.metrics.projects = filter.projects.clone().into_set();
     let mut allocations = allocations(&mut reader, &filter, since).await?;
     // Nodes belong to no project.
-    reader.metrics.projects = ProjectScope::All;
+    reader.metrics.projects = None;
     allocations
         .sort_by(|left, right| right.cpu.total_cmp(&left.cpu).then(right.memory.cmp(&left.memory)));
     let more = allocations.len().saturating_sub(USAGE_ROWS_MAX) as u64;

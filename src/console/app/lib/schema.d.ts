@@ -128,6 +128,12 @@ export interface components {
             reason_code?: string | null;
             /**
              * Format: int32
+             * @description Restarts and reschedules of its replica in this version; absent if the same as `restarts`,
+             *     and once it has ended.
+             */
+            replica_restarts?: number | null;
+            /**
+             * Format: int32
              * @description Total restarts of all its tasks.
              */
             restarts: number;
@@ -726,8 +732,14 @@ export interface components {
         };
         /** @description A page of events, with `?follow=false`. */
         EventPage: {
+            /**
+             * Format: int64
+             * @description With `last`: the number of matching events before this page.
+             */
+            earlier?: number;
             /** @description Oldest first. */
             items: components["schemas"]["EventRow"][];
+            kept_since?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
              * @description The `?since=` of the next page.
@@ -744,7 +756,7 @@ export interface components {
              * @description Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
              *     `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
              *     `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
-             *     `status`, `health`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
+             *     `status`, `health`, `exited`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
              *     `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,
              *     `deleted`. Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
              *     `refused`. Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`,
@@ -756,6 +768,8 @@ export interface components {
             change: string;
             /** @description The deployment ID. */
             deployment?: string | null;
+            /** @description Whether something has failed. */
+            failure?: boolean;
             /** @description The new health of an allocation. */
             health?: string | null;
             /**
@@ -789,6 +803,8 @@ export interface components {
             state?: string | null;
             /** @description The step of a run. */
             step?: string | null;
+            /** @description What it concerns, for example `shop/web.0` or `node n1`. */
+            subject?: string;
             /**
              * Format: int64
              * @description The version of a job or deployment.
@@ -1014,6 +1030,51 @@ export interface components {
                 [key: string]: components["schemas"]["ImportLine"];
             };
         };
+        /** @description Failures of a job's tasks without a quiet time between them. */
+        IncidentRow: {
+            /** @description Its allocation. */
+            allocation: string;
+            /**
+             * Format: int32
+             * @description Failed exits and starts.
+             */
+            failures: number;
+            /** @description The first failure. */
+            first_at: components["schemas"]["Time"];
+            /**
+             * Format: int32
+             * @description The replica number of the last failure.
+             */
+            index: number;
+            /** @description The job's name in it. */
+            job: string;
+            /** @description The last failure. */
+            last_at: components["schemas"]["Time"];
+            /** @description The command that shows the output of that time. */
+            next_step: components["schemas"]["NextStep"];
+            /** @description Its node. */
+            node: string;
+            /** @description The job is meant to run, and has not been quiet for long enough. */
+            ongoing: boolean;
+            /**
+             * Format: int32
+             * @description Kills for memory among them.
+             */
+            oom_kills: number;
+            /** @description Its last lines of output; only of the newest incident, in the job's status. */
+            output_tail: string;
+            /** @description The owning project. */
+            project: string;
+            /** @description For example `restarted 14 times in 8 minutes; last: exit code 1`. */
+            summary: string;
+            /** @description Its task. */
+            task: string;
+            /**
+             * Format: int64
+             * @description Its version of the job.
+             */
+            version: number;
+        };
         /** @description An issuer. */
         IssuerRow: {
             /** @description When it was last written. */
@@ -1164,10 +1225,17 @@ export interface components {
              * @description Replicas that pass their checks and receive traffic.
              */
             healthy: number;
+            /** @description The summary of its recent failures, until it has been quiet for a while. */
+            incident?: string | null;
             /** @description The job's name in it. */
             job: string;
-            /** @description Why some replicas are not ready, in one line; empty if all are. */
+            /** @description Why some replicas are not ready, or else `incident`, in one line; may be empty. */
             message: string;
+            /**
+             * Format: int64
+             * @description Kills for memory since the job was created.
+             */
+            oom_kills?: number;
             /**
              * Format: int32
              * @description 1 (lowest) to 100.
@@ -1175,6 +1243,11 @@ export interface components {
             priority: number;
             /** @description The owning project. */
             project: string;
+            /**
+             * Format: int64
+             * @description Restarts and reschedules after failures, since the job was created.
+             */
+            restarts?: number;
             /**
              * Format: int32
              * @description Replicas with all tasks running.
@@ -1210,6 +1283,8 @@ export interface components {
              */
             allocations: components["schemas"]["AllocationRow"][];
             blocked_by?: components["schemas"]["BlockingJob"] | null;
+            /** @description Whether an earlier version was healthy and runs something else. */
+            can_roll_back?: boolean;
             /** @description Its latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
             /** @description How its ports are reached through proxies. */
@@ -1218,6 +1293,8 @@ export interface components {
             failures: components["schemas"]["Failure"][];
             /** @description The images that the image names of its current version resolved to. */
             images?: components["schemas"]["PinnedImage"][];
+            /** @description Its last incidents, newest first. */
+            incidents?: components["schemas"]["IncidentRow"][];
             /** @description Whether it is deleted once its allocations have ended. */
             purged: boolean;
             /** @description The jobs of its project that are restarted after each of its updates. */
@@ -1365,8 +1442,12 @@ export interface components {
         LogLine: {
             /** @description Its timestamp: RFC 3339 with nanoseconds. */
             at?: string;
+            /** @description With `before` or `after`: it is near a match, and does not match itself. */
+            context?: boolean;
             /** @description Why the stream ends. */
             error?: string | null;
+            /** @description With `before` or `after`: lines of its task were skipped before it. */
+            gap?: boolean;
             /** @description The allocation. */
             id?: string;
             /**
@@ -1374,12 +1455,22 @@ export interface components {
              * @description The replica number.
              */
             index?: number;
+            /** @description The job's name. */
+            job?: string;
+            /** @description `trace`, `debug`, `info`, `warn`, `error` or `fatal`, if the line has a level. */
+            level?: string | null;
             /** @description The text without its line ending; invalid UTF-8 is replaced. */
             line?: string;
             /** @description The line has more than 64 KiB, and continues in the next one of the same task and stream. */
             more?: boolean;
+            /** @description The node. */
+            node?: string;
             /** @description A notice instead of output, for example that the replica is unreachable for now. */
             note?: string | null;
+            /** @description With `note`: `earlier` or `later` lines were left out. */
+            omitted?: string | null;
+            /** @description The project. */
+            project?: string;
             /** @description `stdout` or `stderr`. */
             stream?: string;
             /** @description The task. */
@@ -1435,22 +1526,32 @@ export interface components {
         };
         /** @description The connections from the replicas of a job to one destination. */
         MapConnection: {
-            /** @description The connecting job. */
+            /** @description The connecting job, or `(proxy)` for clients of proxies that are not known to be a job. */
             job: string;
             /**
              * Format: int64
              * @description Number of established connections.
              */
             open: number;
-            /** @description The project of the connecting job. */
+            /** @description The project of the connecting job; empty for `(proxy)`. */
             project: string;
-            /** @description The destination: `PROJECT/JOB`, or an address outside of the cluster. */
+            /**
+             * Format: int64
+             * @description Number of connections that were closed in the last minute; a lower bound for busy replicas.
+             */
+            recent?: number;
+            /**
+             * @description The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
+             *     behind a proxy is not known.
+             */
             to: string;
             /**
              * Format: int64
              * @description Number of connection attempts that the destination has not answered yet.
              */
             unanswered: number;
+            /** @description Whether some of them pass through a proxy. */
+            via_proxy?: boolean;
         };
         /** @description A replica on the map. */
         MapDot: {
@@ -1522,7 +1623,7 @@ export interface components {
         MapReply: {
             /** @description The time of the sample; one is taken every 15 seconds. */
             at: components["schemas"]["Time"];
-            /** @description Open connections between jobs. */
+            /** @description Open and recent connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
             /** @description Why data is missing. */
             gaps?: string[];
@@ -1545,6 +1646,8 @@ export interface components {
             nodes: {
                 [key: string]: components["schemas"]["MapHost"];
             };
+            /** @description The jobs with an ongoing incident, as `PROJECT/JOB`. */
+            unstable: string[];
         };
         /** @description Warnings about the use of Marathon's API. */
         MarathonStatus: {
@@ -1741,6 +1844,10 @@ export interface components {
              * @description Number of imports from ZooKeeper in progress.
              */
             imports: number;
+            /** @description The newest incidents of the last 24 hours, at most 50. */
+            incidents: {
+                [key: string]: components["schemas"]["IncidentRow"];
+            };
             /** @description Number of jobs in each state. */
             jobs: {
                 [key: string]: number;
@@ -1804,6 +1911,12 @@ export interface components {
                 ready?: boolean;
                 /** @description A stable code for `message`, if it has one. */
                 reason_code?: string | null;
+                /**
+                 * Format: int32
+                 * @description Restarts and reschedules of its replica in this version; absent if the same as `restarts`,
+                 *     and once it has ended.
+                 */
+                replica_restarts?: number | null;
                 /**
                  * Format: int32
                  * @description Total restarts of all its tasks.
@@ -2008,10 +2121,17 @@ export interface components {
                  * @description Replicas that pass their checks and receive traffic.
                  */
                 healthy: number;
+                /** @description The summary of its recent failures, until it has been quiet for a while. */
+                incident?: string | null;
                 /** @description The job's name in it. */
                 job: string;
-                /** @description Why some replicas are not ready, in one line; empty if all are. */
+                /** @description Why some replicas are not ready, or else `incident`, in one line; may be empty. */
                 message: string;
+                /**
+                 * Format: int64
+                 * @description Kills for memory since the job was created.
+                 */
+                oom_kills?: number;
                 /**
                  * Format: int32
                  * @description 1 (lowest) to 100.
@@ -2019,6 +2139,11 @@ export interface components {
                 priority: number;
                 /** @description The owning project. */
                 project: string;
+                /**
+                 * Format: int64
+                 * @description Restarts and reschedules after failures, since the job was created.
+                 */
+                restarts?: number;
                 /**
                  * Format: int32
                  * @description Replicas with all tasks running.

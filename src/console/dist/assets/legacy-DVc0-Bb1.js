@@ -1,0 +1,1 @@
+import{fn as e}from"./index-DJG-HQhX.js";e();
