@@ -52,9 +52,9 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         let which = if replaced { failure.id.clone() } else { format!("{name}.{}", failure.index) };
         add(format!("orch logs {which}"), "show its output");
     }
-    if let Some(incident) =
-        status.incidents.first().filter(|one| one.ongoing && status.failures.is_empty())
-    {
+    let is_explained =
+        !status.failures.is_empty() || newest.is_some_and(|known| known.reverts.is_some());
+    if let Some(incident) = status.incidents.first().filter(|one| one.ongoing && !is_explained) {
         add(incident.next_step.command.clone(), &incident.next_step.why);
     }
     let failing = |copy: &&AllocationRow| copy.checks.iter().any(|check| !check.passing);

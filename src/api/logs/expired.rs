@@ -12,7 +12,8 @@ use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::SessionRequest;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, PROJECT, REPLICA};
-use crate::series::{Labels, Matcher, SeriesSelection};
+use crate::series::{GRID_MS, Labels, Matcher, SeriesSelection};
+use crate::state::{AllocChange, Event, State};
 
 /// An allocation that was deleted. Its node may still have its output.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub(super) struct ExpiredAllocation {
     pub(super) index: u32,
     pub(super) node: String,
     pub(super) job: JobId,
-    version: u64,
+    version: Option<u64>,
     /// `PROJECT/JOB.N`.
     pub(super) replica: String,
 }
@@ -36,7 +37,7 @@ impl ExpiredAllocation {
                 project: labels.get(PROJECT).parse().ok()?,
                 name: labels.get(JOB).parse().ok()?,
             },
-            version: labels.get("version").parse().ok()?,
+            version: labels.get("version").parse().ok(),
             replica: labels.get(NAME).to_owned(),
         })
     }
@@ -53,7 +54,7 @@ impl ExpiredAllocation {
         let mut found = find(context, job, (since, until)).await?;
         found.retain(|one| {
             choice.index.is_none_or(|index| one.index == index)
-                && choice.version.is_none_or(|version| one.version == version)
+                && choice.version.is_none_or(|version| one.version == Some(version))
         });
         Ok(found)
     }
@@ -86,6 +87,39 @@ impl ExpiredAllocation {
     }
 }
 
+/// Allocations that may have been placed and purged between two measurements: only events have them.
+fn brief_allocations(state: &State, since: Timestamp, until: Timestamp) -> Vec<Labels> {
+    let events = state.events_after(0).or_else(|gone| state.events_after(gone.oldest));
+    let (mut placed, mut found) = (BTreeMap::new(), Vec::new());
+    for record in events.unwrap_or_default() {
+        let Event::AllocChanged { alloc, job, index, node, change, .. } = &record.event else {
+            continue;
+        };
+        if *change == AllocChange::Placed && record.at <= until {
+            placed.insert(*alloc, record.at);
+        }
+        let is_brief = |at: &Timestamp| record.at.since(*at).0 <= 2 * GRID_MS.unsigned_abs();
+        if *change == AllocChange::Removed
+            && record.at >= since
+            && placed.get(alloc).is_some_and(is_brief)
+        {
+            let labels = [
+                ("allocation", alloc.to_string()),
+                (INSTANCE, node.to_string()),
+                (NAME, format!("{}/{}.{index}", job.project, job.name)),
+                (PROJECT, job.project.to_string()),
+                (JOB, job.name.to_string()),
+                (REPLICA, index.to_string()),
+            ];
+            found.push(Labels::new(
+                ALLOCATION,
+                labels.iter().map(|(name, value)| (*name, value.as_str())),
+            ));
+        }
+    }
+    found
+}
+
 /// The allocations with these labels in a time range, oldest first; some may still be in the state.
 pub(super) async fn find(
     context: &Context,
@@ -99,10 +133,18 @@ pub(super) async fn find(
     let millis = |at: Timestamp| i64::try_from(at.0).unwrap_or(i64::MAX);
     let (from, to) = (millis(since), millis(until));
     let selection = SeriesSelection { matchers, from, to, labels_only: true };
+    let state = context.consensus.views().borrow().state.clone();
     report(context, "the search for ended replicas", |mut reader| async move {
+        let mut brief =
+            if since.0 > 0 { brief_allocations(&state, since, until) } else { Vec::new() };
+        brief.retain(|labels| selection.matches(labels));
         let found = reader.labels(vec![selection]).await?;
         // Each of its states is a series.
-        let found = found.labels().filter_map(ExpiredAllocation::of).map(|one| (one.id, one));
+        let found = brief
+            .iter()
+            .chain(found.labels())
+            .filter_map(ExpiredAllocation::of)
+            .map(|one| (one.id, one));
         Ok(found.collect::<BTreeMap<_, _>>().into_values().collect())
     })
     .await

@@ -297,7 +297,7 @@ fn incidents(status: &JobStatus, output: &Output) -> String {
     for one in &status.incidents {
         let is_shown = shown.contains(&&one.allocation);
         let is_old = !one.ongoing && output.now.since(one.last_at.0) > INCIDENTS_SHOWN_FOR;
-        if is_old || is_shown && one.failures == 1 {
+        if is_old || is_shown && one.failures as usize <= shown.len() {
             continue;
         }
         text.push_str(&format!(

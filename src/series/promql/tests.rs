@@ -114,7 +114,7 @@ fn nothing_hides_operators_from_the_guard() {
         "g{a=\"#\"}",
         "g{a='\\''}",
         "g{a=\"\\\\\"}",
-        "g{a=`\\``}",
+        "g{a=`\\`}",
         "g{ # it's\n}",
     ];
     for (head, chain) in heads.iter().flat_map(|head| chains.map(|chain| (head, chain))) {

@@ -66,6 +66,6 @@ command:
             }
         });
     }
-    cluster.orch(&["stop", "billing"]).ok();
+    cluster.orch(&["stop", "billing", "--wait"]).ok();
     cluster.orch(&["events", "--find", "exited"]).ok().says(&["stopped as requested"]);
 }

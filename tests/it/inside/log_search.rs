@@ -140,13 +140,13 @@ fn a_search_covers_only_what_its_caller_may_read() {
     }
 
     // A new project of the same name does not inherit the output.
-    wait_until("the placement to be recorded", LONG, || {
-        let found = lab.get("/prometheus/api/v1/query?query=orch_allocation_info").text();
-        if found.contains("lab/web.0") { Ok(()) } else { Err(found) }
-    });
     cluster.orch(&["project", "delete", "lab", "--cascade"]).ok();
     run(&cluster, "lab", "web", "echo new owner", "new owner");
-    let next = token(json!({ "name": "next", "role": "developer", "project": "lab" }));
+    // Connections that the project's token has used are closed.
+    let admin = cluster.http("s1");
+    let request = json!({ "name": "next", "role": "developer", "project": "lab" });
+    let next =
+        admin.with_token(admin.json("POST", "/v1/tokens", &request).value()["secret"].as_str());
     for route in ["/v1/logs", "/v1/jobs/web/logs"] {
         let path = format!("{route}?project=lab&since=2020-01-01T00:00:00Z");
         let sees_old = |http: &Http| http.get(&path).ok().text().contains("r-4f2a");

@@ -97,6 +97,8 @@ fn counts_survive_merged_reports_and_the_placement() {
     assert_eq!(cluster.failures_with("2 more").len(), 1);
     cluster.crash(1, "exit code 1", AllocStatus::Failed);
     cluster.now = cluster.now + Millis::from_secs(120);
+    // The first pass fails the deployment.
+    cluster.plan();
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     let status = cluster.status_of(&id);
