@@ -302,6 +302,9 @@ fn environment(
         set("ORCH_STEP", attempt.name.clone());
         set("ORCH_CELL", attempt.cell.to_string());
         set("ORCH_ATTEMPT", attempt.number.to_string());
+        if let Some(span) = attempt.span {
+            set("TRACEPARENT", span.to_string());
+        }
     }
     let on_host = order.spec.is_on_host_network();
     let is_compose = order.spec.legacy_environment == Some(LegacyEnvironment::Compose);

@@ -19,6 +19,7 @@ use super::guard::{ApiRateLimiter, Caller, RatePermit, https_required};
 use super::live::LiveHub;
 use super::policies;
 use super::program::Upgrades;
+use super::traces::CommitSpan;
 use super::view::query::ConsistencyChoice;
 use super::work_queues::WorkQueues;
 use crate::AuditLog;
@@ -31,7 +32,7 @@ use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::Vault;
-use crate::server::{ArtifactStore, MetricsStore, ProxyReports};
+use crate::server::{ArtifactStore, MetricsStore, ProxyReports, Tracer};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Request};
 
@@ -107,6 +108,8 @@ pub struct ContextParts {
     pub rates: ApiRateLimiter,
     /// How the server replaces its program; none if it does not.
     pub upgrades: Option<Upgrades>,
+    /// Takes spans; none without `--otlp-endpoint`.
+    pub tracer: Option<Tracer>,
     pub(super) issuers: Issuers,
     pub(super) live: LiveHub,
     pub(super) work: WorkQueues,
@@ -129,6 +132,7 @@ impl ContextParts {
             vault,
             rates: ApiRateLimiter::default(),
             upgrades: None,
+            tracer: None,
             agents,
             acme: None,
             history: None,
@@ -198,14 +202,19 @@ impl Context {
             // After a restart, this server may not have applied the cluster's format yet.
             state = self.newest().await?.state;
         }
-        let request = if state.needs_bounds_check(&request.command) {
+        let mut request = if state.needs_bounds_check(&request.command) {
             let state = self.newest().await?.state;
             blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
         } else {
             request
         };
+        let span = CommitSpan::start(self, &mut request, state.format());
         drop(state);
-        let committed = self.consensus.propose(request).await?;
+        let committed = self.consensus.propose(request).await;
+        if let Some(span) = span {
+            span.finish(self, &committed);
+        }
+        let committed = committed?;
         audit::record_commit(jobs, &committed);
         Ok(committed)
     }

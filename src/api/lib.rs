@@ -80,6 +80,7 @@ mod sse;
 mod submit;
 mod system;
 mod time;
+mod traces;
 mod usage;
 mod variables;
 mod volumes;

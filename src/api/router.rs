@@ -13,7 +13,7 @@ use utoipa_axum::PathItemExt;
 use super::context::Context;
 use super::error::Problem;
 use super::permissions::{Requirements, Route};
-use super::{RESOURCES, audit, guard};
+use super::{RESOURCES, audit, guard, traces};
 
 pub(super) fn all_routes() -> impl Iterator<Item = &'static Route> {
     RESOURCES.iter().copied().flatten().copied().flatten()
@@ -39,7 +39,7 @@ pub(super) fn requirements() -> &'static Requirements {
 /// The HTTP service of the API.
 pub fn router(context: Context) -> Router {
     let origins = Arc::new(guard::Origins::new(&context));
-    ROUTES
+    let router = ROUTES
         .0
         .clone()
         .fallback(unknown_route)
@@ -49,7 +49,8 @@ pub fn router(context: Context) -> Router {
         .layer(from_fn_with_state(context.clone(), audit::record))
         .layer(from_fn_with_state(context.clone(), guard::identify))
         .layer(from_fn_with_state(context.clone(), guard::measure))
-        .with_state(context)
+        .with_state(context.clone());
+    traces::with_spans(router, &context)
 }
 
 async fn unknown_route(

@@ -37,6 +37,7 @@ use crate::env::retry::Backoff;
 use crate::env::root_cause;
 use crate::jobs::job_file::problem_lines;
 use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
+use crate::model::trace::SpanContext;
 use crate::net::OsNet;
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
@@ -368,7 +369,12 @@ impl ApiClient {
     }
 
     fn request(&self, method: Method, url: Url, server: &ApiServer) -> reqwest::RequestBuilder {
-        let request = self.http.request(method, url);
+        let mut request = self.http.request(method, url);
+        if let Some(parent) =
+            std::env::var("TRACEPARENT").ok().as_deref().and_then(SpanContext::parse)
+        {
+            request = request.header("traceparent", parent.to_string());
+        }
         match &server.bearer {
             Some(bearer) => request.header(AUTHORIZATION, bearer.clone()),
             None => request,

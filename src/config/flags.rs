@@ -7,14 +7,15 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::acme_flags::AcmeFlags;
+pub use super::error::SettingsError;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
 use super::proxy_flags::HostedProxyFlags;
 use super::secure_flags::{JoinFlags, SecureFlags};
+use super::trace_flags::TraceFlags;
 use super::zk_flags::ZkFlags;
 use crate::auth;
-use crate::auth::secret::JoinSecretError;
 use crate::model::agent;
 use crate::model::certificate::AcmeConfig;
 use crate::model::limits::SCRAPE_SERIES_MAX;
@@ -24,142 +25,12 @@ use crate::model::proxy;
 use crate::model::resources::{ByteSize, Resources};
 use crate::model::server::{self, RateLimits};
 use crate::model::time::Millis;
+use crate::model::trace::OtlpConfig;
 use crate::net::own_addresses;
 use crate::zookeeper;
 
 /// Where a server keeps its data.
 pub const SERVER_DATA_DIR: &str = "/var/lib/orch/server";
-
-/// Why settings are missing or invalid.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SettingsError {
-    /// The join token is not valid.
-    #[error("--token: {0}")]
-    Token(JoinSecretError),
-    /// The proxy's join token is not valid.
-    #[error("--proxy-token: {0}")]
-    ProxyToken(JoinSecretError),
-    /// HTTP and HTTPS on one port.
-    #[error(
-        "--proxy-http-port and --proxy-https-port are both {0}; choose another port for one of them, \
-         or 0 for none"
-    )]
-    ProxyPorts(u16),
-    /// Any client could state its own address.
-    #[error("--proxy-protocol needs the addresses of the balancer in front; add --trusted-proxy")]
-    ProxyProtocol,
-    /// The join token was given twice.
-    #[error("--token and --token-file can't be used together; leave out one of them")]
-    TwoTokens,
-    /// Only one of `--tls-cert` and `--tls-key` is set.
-    #[error("--tls-cert and --tls-key (PEM files) require each other")]
-    Tls,
-    /// The file with the join token can't be read.
-    #[error("--token-file {path}: {reason}")]
-    TokenFile {
-        /// Its path.
-        path: PathBuf,
-        /// The cause.
-        reason: String,
-    },
-    /// A join token is set with `--insecure`.
-    #[error("a join token has no use with --insecure; leave out one of them")]
-    InsecureToken,
-    /// Both `--insecure` and `--accept-insecure` are set.
-    #[error(
-        "--accept-insecure replaces --insecure while a cluster becomes secure; leave out --insecure"
-    )]
-    InsecureTwice,
-    /// Other hosts can't connect to the listen address.
-    #[error("--{advertise} is required: --{listen} is {addr}, which other hosts can't connect to")]
-    Advertise {
-        /// The required flag.
-        advertise: &'static str,
-        /// The flag with the listen address.
-        listen: &'static str,
-        /// The listen address.
-        addr: SocketAddr,
-    },
-    /// TLS is enabled without a certificate or key.
-    #[error("--zk-tls-addr requires --zk-tls-cert and --zk-tls-key (PEM files) with --insecure")]
-    ZkTls,
-    /// TLS for Marathon's API at a server without a certificate.
-    #[error(
-        "--marathon-tls needs the server's certificate, and there is none with --insecure or in \
-         orch dev; leave out one of them"
-    )]
-    MarathonTls,
-    /// A receiver for an audit log that is not written.
-    #[error("servers with --insecure have no audit log; remove --audit-syslog and --audit-webhook")]
-    InsecureAudit,
-    /// A file that a setting names can't be used.
-    #[error("--{flag} {path}: {reason}")]
-    File {
-        /// The setting.
-        flag: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        reason: String,
-    },
-    /// The shortest session timeout is larger than the longest.
-    #[error(
-        "--zk-min-session-timeout ({min} ms) is larger than --zk-max-session-timeout ({max} \
-         ms); the defaults are 2 and 20 times --zk-tick"
-    )]
-    ZkTimeouts {
-        /// The minimum in milliseconds.
-        min: i32,
-        /// The maximum in milliseconds.
-        max: i32,
-    },
-    /// Two listeners would need the same port.
-    #[error("--{flag} {addr} overlaps with --{other}; use another port")]
-    SamePort {
-        /// The flag.
-        flag: &'static str,
-        /// Its value.
-        addr: SocketAddr,
-        /// The flag with the same port.
-        other: &'static str,
-    },
-    /// The hash of the super user's password has the wrong length.
-    #[error(
-        "--zk-super-digest does not have a hash of --zk-digest-algorithm ({0}); create it with \
-         that algorithm"
-    )]
-    ZkSuperDigest(String),
-    /// A setting has no effect without another one.
-    #[error("--{flag} requires --{needed}")]
-    Needs {
-        /// The flag.
-        flag: &'static str,
-        /// The missing one.
-        needed: &'static str,
-    },
-    /// The file with the users for SASL can't be used.
-    #[error("--zk-sasl-users {path}: {reason}")]
-    ZkSaslUsers {
-        /// Its path.
-        path: PathBuf,
-        /// The cause.
-        reason: String,
-    },
-    /// The host name is not a valid name for a node or server.
-    #[error("--name is required: the host name {0:?} is not a valid name")]
-    Name(String),
-    /// `orch dev` with an address other than loopback.
-    #[error(
-        "--{flag} {addr} is not a loopback address, and orch dev listens on loopback only; use \
-         `orch server --agent` instead"
-    )]
-    Loopback {
-        /// The flag.
-        flag: &'static str,
-        /// Its value.
-        addr: SocketAddr,
-    },
-}
 
 /// `orch server`.
 #[derive(Debug, Clone, Args)]
@@ -231,6 +102,9 @@ pub struct ServerFlags {
     /// Marathon's API.
     #[command(flatten)]
     pub marathon: MarathonFlags,
+    /// The collector of traces.
+    #[command(flatten)]
+    pub traces: TraceFlags,
     /// The agent's settings, used with --agent.
     #[command(flatten)]
     pub node: NodeFlags,
@@ -305,6 +179,9 @@ pub struct DevFlags {
     /// Marathon's API.
     #[command(flatten)]
     pub marathon: MarathonFlags,
+    /// The collector of traces.
+    #[command(flatten)]
+    pub traces: TraceFlags,
     /// What the node offers.
     #[command(flatten)]
     pub node: NodeFlags,
@@ -602,6 +479,8 @@ pub struct ServerPart {
     pub zookeeper: Option<zookeeper::config::Config>,
     /// Marathon's API, if enabled.
     pub marathon: Option<marathon::Config>,
+    /// Where traces are sent, if anywhere.
+    pub traces: Option<OtlpConfig>,
     /// Bytes of measurements to keep; 0: none.
     pub history_size: u64,
     /// Certificates; none with `--insecure`.
@@ -665,6 +544,7 @@ impl ServerFlags {
             consensus,
             server,
             zookeeper,
+            traces: self.traces.config()?,
             marathon: self.marathon.config(listeners, security.is_some())?,
             history_size,
             keys: self.security.keys(),
@@ -784,6 +664,7 @@ impl DevFlags {
             consensus,
             server,
             zookeeper,
+            traces: self.traces.config()?,
             marathon: self.marathon.config(listeners, false)?,
             history_size,
             security,

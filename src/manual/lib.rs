@@ -57,6 +57,7 @@ pub const PAGES: &[Page] = pages![
     "settings"
     "metrics"
     "series"
+    "traces"
     "api"
     "marathon"
     "marathon-api"

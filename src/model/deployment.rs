@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::name::JobId;
 use super::reason::Reason;
 use super::time::Timestamp;
+use super::trace::SpanContext;
 
 /// The ID of a deployment: a counter of the replicated state, never reused.
 #[derive(
@@ -67,6 +68,9 @@ pub struct Deployment {
     /// The last time that a replica of the new version became ready for the first time, or that the
     /// deployment was resumed.
     pub progress_at: Timestamp,
+    /// The span that has caused it; none below format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<SpanContext>,
 }
 
 impl Deployment {

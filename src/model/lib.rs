@@ -50,6 +50,7 @@ pub mod schedule;
 pub mod secret;
 pub mod server;
 pub mod time;
+pub mod trace;
 pub mod validate;
 pub mod url;
 pub mod variable;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::name::{AllocId, JobId};
 use super::reason::Reason;
 use super::time::{Millis, Timestamp};
+use super::trace::SpanContext;
 
 /// The ID of a run: `release.12` is the twelfth of that job.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -155,6 +156,9 @@ pub struct StepAttempt {
     /// It is stopped after this long without a heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Millis>,
+    /// Its span, for `TRACEPARENT`. Never stored: a leader that sends traces adds it for the agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub span: Option<SpanContext>,
 }
 
 impl StepAttempt {

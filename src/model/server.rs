@@ -42,6 +42,8 @@ pub struct Config {
     pub session_open: Millis,
     /// How often replicas are rebalanced automatically; zero: never.
     pub rebalance_every: Millis,
+    /// Whether steps get `TRACEPARENT`.
+    pub traces: bool,
 }
 
 impl Default for Config {
@@ -52,6 +54,7 @@ impl Default for Config {
             full_pass: Millis::from_secs(30),
             session_open: Millis::from_secs(5),
             rebalance_every: Millis(0),
+            traces: false,
         }
     }
 }

@@ -143,7 +143,7 @@ impl Server {
         // Background work.
         let (handle, agents) = server::start(
             consensus.clone(),
-            part.server,
+            server::Config { traces: part.traces.is_some(), ..part.server },
             clock.clone(),
             metrics.clone(),
             planners.clone(),
@@ -168,6 +168,9 @@ impl Server {
             metrics.clone(),
             &supervisor,
         );
+        let tracer = part
+            .traces
+            .map(|config| server::Tracer::start(config, &consensus, &metrics, &supervisor));
         let (fatal, trust_ended) = watch::channel(None);
         if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
             supervisor.spawn(TrustController { manager, vault: vault.clone(), fatal });
@@ -217,6 +220,7 @@ impl Server {
         context.gauges = gauges;
         context.history = Some(history);
         context.files = Some(files);
+        context.tracer = tracer;
         context.proxies = proxy_reports;
         context.acme = acme.map(Arc::new);
         context.rates = rates.clone();

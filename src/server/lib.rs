@@ -28,6 +28,7 @@ mod policies;
 pub mod proxy;
 mod runs;
 pub mod secrets;
+mod traces;
 
 pub use self::access::admission::AdmissionService;
 pub use self::agents::service::AgentService;
@@ -41,3 +42,4 @@ pub use self::proxy::access_log::AccessLogStreams;
 pub use self::proxy::service::{ProxyReports, ProxyService};
 pub use self::queries::{MetricsQueryError, MetricsReader};
 pub use self::runs::webhooks::Webhooks;
+pub use self::traces::{TraceSpan, Tracer};

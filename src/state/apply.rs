@@ -22,6 +22,7 @@ use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
+use crate::model::trace::SpanContext;
 use crate::model::work::{self, MILLISECOND, WorkMeter};
 
 /// The log position and time at which a command is applied: the same on every server.
@@ -119,6 +120,7 @@ impl State {
         loop {
             let mut change = ApplyContext::new(self, stamp);
             change.cells = cells;
+            change.trace = request.trace.filter(|_| !change.state.is_format_2());
             let reply = change.execute(&request.command);
             if reply.is_ok() {
                 change.follow_up();
@@ -232,6 +234,8 @@ pub(super) struct ApplyContext<'s> {
     pub(super) aborts: Vec<(RunId, Reason)>,
     /// Counts its work on cells, before format 3.
     pub(super) cells: CellCount,
+    /// The parent span of the versions, deployments and runs that it creates.
+    pub(super) trace: Option<SpanContext>,
 }
 
 impl<'s> ApplyContext<'s> {
@@ -250,6 +254,7 @@ impl<'s> ApplyContext<'s> {
             filling: Vec::new(),
             aborts: Vec::new(),
             cells: CellCount::All,
+            trace: None,
         }
     }
 }

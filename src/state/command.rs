@@ -26,6 +26,7 @@ use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName, Task
 use crate::model::node::{NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::trace::SpanContext;
 use crate::model::variable::{Layer, VariablePath};
 use crate::state::znodes::{ZkBatch, ZkImportStep};
 
@@ -39,6 +40,9 @@ pub struct Request {
     /// receives the request, since other releases may encode the same command differently.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub fingerprint: u64,
+    /// The span of the API request, if its server sends traces; ignored below format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<SpanContext>,
     pub command: Command,
 }
 
@@ -48,7 +52,7 @@ fn is_zero(number: &u64) -> bool {
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { idempotency_key: None, fingerprint: 0, command }
+        Self { idempotency_key: None, fingerprint: 0, trace: None, command }
     }
 }
 
@@ -73,7 +77,7 @@ impl Request {
             _ => codec::to_bytes(&command)?,
         };
         let fingerprint = xxh3_64(&bytes);
-        Ok(Self { idempotency_key: Some(key), fingerprint, command })
+        Ok(Self { idempotency_key: Some(key), fingerprint, trace: None, command })
     }
 }
 

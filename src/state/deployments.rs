@@ -112,6 +112,8 @@ impl ApplyContext<'_> {
         }
         self.state.next_deployment += 1;
         let at = self.stamp.at;
+        let failed =
+            reverts.and_then(|id| self.state.deployment(id)).filter(|one| one.trace.is_some());
         let deployment = Deployment {
             id: DeploymentId(self.state.next_deployment),
             job: id.clone(),
@@ -124,6 +126,7 @@ impl ApplyContext<'_> {
             started_at: at,
             changed_at: at,
             progress_at: at,
+            trace: failed.map(|failed| self.state.deployment_span(failed)).or(self.trace),
         };
         job.deployments.push(deployment.id);
         let surplus = job.deployments.len().saturating_sub(DEPLOYMENTS_KEPT_PER_JOB);

@@ -29,6 +29,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::policy::PolicyCheck;
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::trace::SpanContext;
 use crate::model::work::{self, MILLISECOND};
 
 /// A job with its versions.
@@ -101,6 +102,9 @@ pub struct JobVersion {
     /// Its declaration as an app or pod, if it came from Marathon or through its API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marathon: Option<Arc<Declaration>>,
+    /// The span that has caused it; none below format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<SpanContext>,
 }
 
 /// The outcome of a batch job.
@@ -321,6 +325,7 @@ impl ApplyContext<'_> {
                 version: 1,
                 runs_as: 1,
                 was_healthy: false,
+                trace: self.trace,
                 spec: spec.clone(),
                 at,
                 change: JobChange::Created,
@@ -464,6 +469,7 @@ impl ApplyContext<'_> {
             version,
             runs_as,
             was_healthy: false,
+            trace: self.trace,
             spec,
             at,
             change,

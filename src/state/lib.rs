@@ -48,6 +48,7 @@ pub mod snapshot;
 mod table;
 mod time;
 mod together;
+pub mod traces;
 pub mod variables;
 pub mod znodes;
 

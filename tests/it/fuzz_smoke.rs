@@ -126,6 +126,8 @@ fn inputs_of_proxies() {
     let inputs =
         ["GET /a;b/%2e./<?q=\" HTTP/1.1\r\na: <\r\n", "a:$apr1$s$aaaaaaaaaaaaaaaaaaaaaa\n"];
     feed(&inputs.map(Vec::from), readers::proxy::feed);
+    let parent = b"00-0123456789abcdef0011223344556677-00000000000000a1-01";
+    feed(&[parent.to_vec()], readers::proxy::feed);
 }
 
 #[test]

@@ -55,6 +55,7 @@ mod security;
 mod server;
 mod settings;
 mod survival;
+mod traces;
 mod traffic;
 mod trouble;
 mod upgrades;

@@ -137,6 +137,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
             anonymous: None,
         }),
         history_size: 0,
+        traces: None,
         acme: None,
         keys: Default::default(),
         rates: Default::default(),

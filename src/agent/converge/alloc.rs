@@ -16,6 +16,7 @@ use crate::model::image::ImageChoice;
 use crate::model::job::{JobKind, TaskSpec};
 use crate::model::name::TaskName;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::trace::PULLING;
 
 /// An allocation as the agent knows it; survives restarts of the agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -289,7 +290,7 @@ impl Alloc {
         let alone = self.tasks.len() == 1;
         for (name, task) in &self.tasks {
             let text = match task.state.phase {
-                TaskPhase::Pulling => "pulling its image".to_owned(),
+                TaskPhase::Pulling => PULLING.to_owned(),
                 TaskPhase::Starting if task.op == Some(Op::Start) => task.progress.clone(),
                 TaskPhase::Waiting | TaskPhase::Pending => task.state.error.clone(),
                 TaskPhase::Running => match &task.kill {

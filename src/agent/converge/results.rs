@@ -29,7 +29,12 @@ impl AllocReconciler {
                 self.update_task(&key, |task, _| task.progress = text);
             }
             Event::Resolved { key, image } => {
-                self.update_task(&key, |task, _| task.state.image = Some(image));
+                self.update_task(&key, |task, _| {
+                    task.state.image = Some(image);
+                    if task.state.phase == TaskPhase::Pulling {
+                        task.state.phase = TaskPhase::Starting;
+                    }
+                });
             }
             Event::Unchecked { key, run } => {
                 self.update_task(&key, |task, _| {

@@ -81,6 +81,7 @@ pub async fn serve_marathon(listener: Listener, context: Context, config: Config
         ))
         .layer(from_fn_with_state(context.clone(), guard::measure))
         .with_state(shared);
+    let router = crate::traces::with_spans(router, &context);
     listen(listener, context, router).await;
 }
 

@@ -116,6 +116,8 @@ pub struct MetricValues {
     pub audit_lost: IntCounterVec,
     /// Rows of the audit log that are not delivered to a receiver yet.
     pub audit_undelivered: IntGaugeVec,
+    /// Spans of traces, by what became of them.
+    pub trace_spans: IntCounterVec,
     /// Errors of each controller.
     pub controller_errors: IntCounterVec,
     /// When each controller had its last error.
@@ -335,6 +337,11 @@ impl Metrics {
                 "orch_controller_last_error_timestamp_seconds",
                 "When it had its last error, in seconds since 1970",
                 &["controller"],
+            )?,
+            trace_spans: counters(
+                "orch_trace_spans_total",
+                "Spans that were sent, rejected by the collector, or dropped from a full queue",
+                &["outcome"],
             )?,
             audit_lost: counters(
                 "orch_audit_lost_rows_total",

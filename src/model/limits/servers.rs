@@ -318,6 +318,8 @@ pub const QUERIES_MAX: usize = 4;
 pub const REPORTS_AT_ONCE_MAX: usize = 4;
 /// Selections of series that one server reads for other servers at the same time; others wait.
 pub const SERIES_PEER_READS_MAX: usize = 8;
+/// Spans that one server keeps for the collector of traces; further ones are dropped.
+pub const QUEUED_SPANS_MAX: usize = 16_384;
 /// Bytes of the labels of one series that a query makes.
 pub const QUERY_LABELS_BYTES_MAX: usize = 1 << 20;
 /// Bytes of memory of a compiled regular expression for a label.

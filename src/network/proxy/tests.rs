@@ -359,6 +359,17 @@ async fn a_grpc_replica_may_pause_during_a_large_message_and_gets_no_pings() {
 }
 
 #[tokio::test]
+async fn the_trace_context_reaches_the_replica_unchanged() {
+    let parent = "traceparent: 00-0123456789abcdef0011223344556677-00000000000000a1-01\r\n";
+    let state = "tracestate: a=1,b=2\r\ntracestate: c=3\r\n";
+    let request = format!("GET / HTTP/1.1\r\nhost: a\r\n{parent}{state}\r\n");
+    let fixture = Fixture::start(ORCH, &[]).await;
+    let _client = fixture.client(&request).await;
+    let head = fixture.respond(OK).await;
+    assert!(head.contains(parent) && head.contains(state), "{head}");
+}
+
+#[tokio::test]
 async fn a_client_can_not_choose_its_address() {
     let request = "GET / HTTP/1.1\r\nhost: a\r\nx-real-ip: 192.0.2.1\r\n\
                    x-forwarded-for: 192.0.2.1, 192.0.2.7:4711\r\nx-forwarded-for: 127.0.0.9\r\n\

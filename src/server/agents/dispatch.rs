@@ -1,6 +1,7 @@
 //! Tracks the assignments that an agent has received, and computes the next changes to send. Pure.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::limits::ORDERS_BYTES;
 use crate::model::allocation::{AllocStatus, Allocation, Desired};
@@ -34,9 +35,15 @@ impl LastSentOrder {
 #[derive(Debug, Default)]
 pub(crate) struct SentAssignments {
     last_sent: BTreeMap<AllocId, LastSentOrder>,
+    /// Whether attempts at steps get their span.
+    traces: bool,
 }
 
 impl SentAssignments {
+    pub(crate) fn new(traces: bool) -> Self {
+        Self { traces, ..Self::default() }
+    }
+
     /// Starts the tracking: returns everything in the state for the node, in chunks of limited
     /// size.
     ///
@@ -103,9 +110,15 @@ impl SentAssignments {
         if now.iter().any(|(id, last_sent)| {
             matches!(last_sent, LastSentOrder::Run(_)) && differs(id, last_sent)
         }) {
-            for assignment in state.assignments(node) {
+            for mut assignment in state.assignments(node) {
                 let last_sent = LastSentOrder::Run(assignment.grant.generation);
                 if differs(&assignment.id, &last_sent) {
+                    if self.traces
+                        && let Some(attempt) = &mut assignment.grant.attempt
+                    {
+                        Arc::make_mut(attempt).span =
+                            state.alloc(assignment.id).and_then(|alloc| state.attempt_span(alloc));
+                    }
                     pieces.run(codec::to_bytes(&assignment)?);
                 }
             }

@@ -410,7 +410,7 @@ impl AgentHub {
         let agent_stream = AgentStream {
             id,
             agent: attach,
-            assignments: SentAssignments::default(),
+            assignments: SentAssignments::new(self.config.traces),
             sessions: Arc::new(Semaphore::new(AGENT_SESSIONS_MAX)),
         };
         // The queue is empty, so the message fits.

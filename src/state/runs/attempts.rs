@@ -111,6 +111,7 @@ impl ApplyContext<'_> {
             outputs: !task.outputs.is_empty(),
             artifacts,
             heartbeat: task.heartbeat,
+            span: None,
         };
         let (number, label) = (attempt.number, attempt.label());
         let at = self.stamp.at;

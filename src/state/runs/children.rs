@@ -138,6 +138,8 @@ impl ApplyContext<'_> {
         if !is_format_2 && self.queue_for_batch_job(run, index, &child) {
             return;
         }
+        let span = (!is_format_2).then(|| self.state.step_span(run, index));
+        let outer = std::mem::replace(&mut self.trace, span);
         let started = match self.continue_child(run, index, &child) {
             Some(number) => Ok(number),
             None => self
@@ -145,6 +147,7 @@ impl ApplyContext<'_> {
                 .map_err(invalid)
                 .and_then(|set| self.start_job(run, &child, set)),
         };
+        self.trace = outer;
         let number = match started {
             Ok(number) => number,
             Err(Rejected { code: RejectedCode::Unchecked, message }) => {

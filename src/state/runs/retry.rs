@@ -93,6 +93,9 @@ impl ApplyContext<'_> {
             let why = legacy::text(&why);
             return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
         }
+        if !run.active() {
+            run.trace = self.trace.or(run.trace);
+        }
         (run.status, run.cancelled, run.untold) = (RunStatus::Running, false, false);
         continued.into_iter().for_each(|index| self.repeat_cells(&mut run, index));
         run.paused = false;

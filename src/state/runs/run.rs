@@ -14,6 +14,7 @@ use crate::model::name::{AllocId, JobId};
 use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
+use crate::model::trace::SpanContext;
 use crate::model::work;
 use crate::model::workflow::{
     OverlapPolicy, RequiredOutcome, StepAction, StepDependency, Workflow,
@@ -78,6 +79,9 @@ pub struct Run {
     /// The hash of the last entry, which contains that of the one before.
     #[serde(default)]
     pub head: Digest,
+    /// The span that has started it, or retried it after its end; none below format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<SpanContext>,
     /// What has happened, oldest first.
     #[serde(skip)]
     pub ledger: Vector<Arc<LedgerEntry>>,

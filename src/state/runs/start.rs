@@ -151,6 +151,7 @@ impl ApplyContext<'_> {
             ended_at: None,
             untold: false,
             head: Default::default(),
+            trace: self.trace,
             ledger: Default::default(),
             value_cells: 0,
             matrix_cells: 0,

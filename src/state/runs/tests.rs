@@ -4,6 +4,7 @@ mod child_jobs;
 mod cleanup;
 mod conditions;
 mod results;
+mod traces;
 mod triggers;
 
 use std::collections::BTreeMap;

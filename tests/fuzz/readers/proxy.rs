@@ -1,6 +1,7 @@
-//! What proxies parse themselves: request lines, paths and password files.
+//! What proxies parse themselves: request lines, paths and password files; also the headers of traces.
 
 use orch::model::htpasswd::PasswordFile;
+use orch::model::trace::{SpanContext, parse_headers};
 use orch::network::proxy::{TargetEscaper, path_readings};
 
 /// Escaping changes only the first line, however the bytes are divided into packets.
@@ -15,6 +16,12 @@ pub fn feed(data: &[u8]) {
     assert!(whole.ends_with(&data[rest..]));
     let path = format!("/{}", String::from_utf8_lossy(data));
     assert!(path_readings(&path).iter().all(|path| path.starts_with('/')));
+    if let Some(context) = SpanContext::parse(&path[1..]) {
+        assert_eq!(SpanContext::parse(&context.to_string()), Some(context));
+    }
+    if let Ok(headers) = parse_headers(&path[1..]) {
+        assert!(headers.values().all(|value| value.is_sensitive()));
+    }
     if let Ok(file) = PasswordFile::parse(data) {
         assert!(file.0.keys().all(|user| !user.is_empty() && !user.contains([':', '\r'])));
     }

@@ -1,0 +1,137 @@
+//! The spans of a request that changes something, and of its commits.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+
+use super::context::Context;
+use crate::consensus::{CommittedReply, ProposeError};
+use crate::model::time::Timestamp;
+use crate::model::trace::SpanContext;
+use crate::server::TraceSpan;
+use crate::state::format::THIRD;
+
+tokio::task_local! {
+    /// The span of the current request, and whether it has proposed a command.
+    static CURRENT: (SpanContext, Arc<AtomicBool>);
+}
+
+/// Recorded when it is dropped, so that spans have their parent also if the client disconnects.
+struct RequestSpan {
+    context: Context,
+    own: SpanContext,
+    parent: Option<SpanContext>,
+    method: Method,
+    /// The pattern: the path and the query may have secrets.
+    route: MatchedPath,
+    start: Timestamp,
+    has_proposed: Arc<AtomicBool>,
+    status: Option<StatusCode>,
+}
+
+impl RequestSpan {
+    fn finish(&mut self, status: StatusCode) {
+        self.status = Some(status);
+    }
+}
+
+impl Drop for RequestSpan {
+    fn drop(&mut self) {
+        let Some(tracer) = &self.context.tracer else { return };
+        let failure = self.status.filter(|status| status.as_u16() >= 400);
+        // Callers without a token must not fill the queue.
+        let has_failed = failure.is_some_and(|status| matches!(status.as_u16(), 409 | 422 | 500..));
+        if !has_failed && !self.has_proposed.load(Ordering::Relaxed) {
+            return;
+        }
+        let (method, route) = (self.method.as_str(), self.route.as_str());
+        let times = (self.start, self.context.consensus.state_time());
+        let span = TraceSpan::new(&format!("{method} {route}"), self.own, self.parent, times)
+            .server()
+            .text("http.request.method", method)
+            .text("http.route", route)
+            .text("orch.server", self.context.consensus.me().name.as_str())
+            .number("http.response.status_code", self.status.map(|status| status.as_u16().into()))
+            .error(failure.and_then(|status| status.canonical_reason()));
+        tracer.record(span);
+    }
+}
+
+/// Adds the middleware, if this server sends traces.
+pub(super) fn with_spans(router: axum::Router, context: &Context) -> axum::Router {
+    if context.tracer.is_none() {
+        return router;
+    }
+    router.layer(axum::middleware::from_fn_with_state(context.clone(), trace))
+}
+
+async fn trace(State(context): State<Context>, request: Request, next: Next) -> Response {
+    let method = request.method().clone();
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let Some(route) = route.filter(|_| !method.is_safe()) else { return next.run(request).await };
+    let parent = request
+        .headers()
+        .get("traceparent")
+        .and_then(|value| SpanContext::parse(value.to_str().ok()?));
+    let span = context.clock.random();
+    let own = match parent {
+        Some(parent) => SpanContext { span, ..parent },
+        None => SpanContext {
+            trace: (context.clock.random(), context.clock.random()),
+            span,
+            sampled: true,
+        },
+    };
+    let (start, has_proposed) = (context.consensus.state_time(), Arc::new(AtomicBool::new(false)));
+    let current = (own, has_proposed.clone());
+    let mut span =
+        RequestSpan { context, own, parent, method, route, start, has_proposed, status: None };
+    let response = CURRENT.scope(current, next.run(request)).await;
+    span.finish(response.status());
+    response
+}
+
+/// A proposal of a traced request.
+pub(super) struct CommitSpan {
+    parent: SpanContext,
+    command: &'static str,
+    start: Timestamp,
+}
+
+impl CommitSpan {
+    /// Adds the current span to a proposal, if a cluster of `format` can store it.
+    pub(super) fn start(
+        context: &Context,
+        request: &mut crate::state::Request,
+        format: u32,
+    ) -> Option<Self> {
+        let (parent, has_proposed) = CURRENT.try_with(Clone::clone).ok()?;
+        has_proposed.store(true, Ordering::Relaxed);
+        request.trace = (format >= THIRD).then_some(parent);
+        Some(Self {
+            parent,
+            command: request.command.as_str(),
+            start: context.consensus.state_time(),
+        })
+    }
+
+    pub(super) fn finish(self, context: &Context, result: &Result<CommittedReply, ProposeError>) {
+        let Some(tracer) = &context.tracer else { return };
+        let own = SpanContext { span: context.clock.random(), ..self.parent };
+        let times = (self.start, context.consensus.state_time());
+        let index = result.as_ref().ok().and_then(|reply| i64::try_from(reply.index).ok());
+        let error = result.as_ref().err().map(|error| match error {
+            ProposeError::Rejected(_) | ProposeError::TooLarge(_) => "refused",
+            ProposeError::NoLeader(_) => "no_leader",
+            ProposeError::Unknown(_) | ProposeError::Stopping(_) => "outcome_unknown",
+        });
+        let span = TraceSpan::new("commit", own, Some(self.parent), times);
+        tracer.record(
+            span.text("orch.command", self.command).number("orch.log_index", index).error(error),
+        );
+    }
+}
