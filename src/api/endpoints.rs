@@ -166,6 +166,7 @@ fn affects_endpoints(event: &Event, id: &JobId) -> bool {
         | Event::AllocChanged { job, .. }
         | Event::DeploymentChanged { job, .. } => job == id,
         Event::VariableChanged { .. }
+        | Event::AnomalyChanged { .. }
         | crate::state::row_event!()
         | Event::TimeSet { .. }
         | Event::RunChanged { .. }

@@ -21,6 +21,7 @@ use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
 mod subprocess;
+pub mod anomalies;
 mod browser;
 mod cluster;
 pub mod console;

@@ -129,6 +129,7 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
                 ]
             })
         }
+        BenchVerb::Anomalies { dir } => crate::anomalies::run(&dir, context),
         BenchVerb::Series { series, dir } => {
             let dir = dir.unwrap_or_else(std::env::temp_dir);
             let rows = series::run(&series::Options { dir, series }).map_err(failed)?;

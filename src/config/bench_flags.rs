@@ -168,6 +168,11 @@ pub enum BenchVerb {
         #[arg(long, default_value_t = 5)]
         runs: u32,
     },
+    /// Score the anomaly detector on series with labelled anomalies
+    Anomalies {
+        /// Directory with windows.json and the CSV files that it lists
+        dir: PathBuf,
+    },
     /// Keep measurements of many series for an hour of simulated time, and ask for them
     Series {
         /// Number of series, 12 of each replica

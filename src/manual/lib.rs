@@ -40,6 +40,7 @@ pub const PAGES: &[Page] = pages![
     "operations"
     "on-call"
     "monitoring"
+    "anomalies"
     "jobs"
     "fetch"
     "compose"

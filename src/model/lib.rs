@@ -10,6 +10,7 @@ pub mod access;
 pub mod address;
 pub mod agent;
 pub mod allocation;
+pub mod anomaly;
 pub mod certificate;
 pub mod configuration;
 pub mod constraint;

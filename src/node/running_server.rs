@@ -171,6 +171,10 @@ impl Server {
         let tracer = part
             .traces
             .map(|config| server::Tracer::start(config, &consensus, &metrics, &supervisor));
+        supervisor.spawn(server::AnomalyController {
+            consensus: consensus.clone(),
+            history: history.clone(),
+        });
         let (fatal, trust_ended) = watch::channel(None);
         if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
             supervisor.spawn(TrustController { manager, vault: vault.clone(), fatal });

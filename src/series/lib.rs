@@ -10,6 +10,7 @@
 use orch_env::{disk, work};
 use orch_model::limits;
 
+pub mod analysis;
 mod batch;
 mod block;
 mod budget;

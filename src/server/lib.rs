@@ -16,6 +16,7 @@ use orch_view as view;
 
 pub mod access;
 mod agents;
+mod anomalies;
 mod artifacts;
 mod endpoints;
 mod handle;
@@ -34,6 +35,7 @@ pub use self::access::admission::AdmissionService;
 pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};
 pub use self::agents::usage::{AgentUsage, NodeInfo};
+pub use self::anomalies::AnomalyController;
 pub use self::artifacts::{ArtifactError, ArtifactReader, ArtifactStore, Download};
 pub use self::endpoints::service::EndpointService;
 pub use self::handle::{Config, ServerHandle, start};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::AccessChange;
+use super::anomalies::AnomalyChange;
 use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
@@ -330,6 +331,8 @@ pub enum Command {
         /// The time that the clocks showed.
         to: Timestamp,
     },
+    /// Starts and ends anomalies.
+    ChangeAnomalies(Box<AnomalyChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -346,6 +349,7 @@ macro_rules! match_command {
             $crate::Command::ChangeMarathon($change) => $each,
             $crate::Command::ChangeSecrets($change) => $each,
             $crate::Command::ChangeRoles($change) => $each,
+            $crate::Command::ChangeAnomalies($change) => $each,
             $($others)*
         }
     };

@@ -3,9 +3,12 @@
 //! The last 20,000 are part of the state, with an index of their own without gaps. So a stream can
 //! be resumed on any server, even after a restart or a snapshot.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::allocation::{AllocStatus, Health};
+use crate::model::anomaly::Anomaly;
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
@@ -144,6 +147,8 @@ pub enum Event {
         /// The shift in milliseconds; negative: back.
         by: i64,
     },
+    /// An anomaly of a service has started or ended.
+    AnomalyChanged { anomaly: Arc<Anomaly> },
 }
 
 impl Event {
@@ -157,6 +162,7 @@ impl Event {
             | Self::ProjectChanged { message, .. }
             | Self::PlanChanged { message, .. } => Some(message),
             Self::JobChanged { .. }
+            | Self::AnomalyChanged { .. }
             | Self::VariableChanged { .. }
             | Self::AccessChanged { .. }
             | Self::PolicyChanged { .. }
@@ -452,6 +458,7 @@ impl Event {
             },
             Self::JobChanged { .. }
             | Self::AllocChanged { .. }
+            | Self::AnomalyChanged { .. }
             | Self::NodeChanged { .. }
             | Self::VariableChanged { .. }
             | Self::DeploymentChanged { .. }

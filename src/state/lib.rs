@@ -11,6 +11,7 @@ use orch_model::{self as model, limits};
 pub mod access;
 mod adoptions;
 mod allocations;
+pub mod anomalies;
 mod anonymous_volumes;
 mod apply;
 mod backlog;
@@ -78,6 +79,7 @@ macro_rules! with_tables {
             secrets: crate::secrets::SecretTable => Secret,
             roles: crate::roles::Roles => Role,
             ownership: crate::ownership::OwnershipTable => Ownership,
+            anomalies: crate::anomalies::AnomalyTable => Anomaly,
         }
     };
 }

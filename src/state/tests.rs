@@ -2,6 +2,7 @@
 
 mod access;
 mod acme;
+mod anomalies;
 mod bounds;
 mod expose;
 mod format_2;

@@ -13,7 +13,7 @@ pub struct EventRow {
     /// When it was applied.
     pub at: Time,
     /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-    /// `access`, `time` or `restored`.
+    /// `access`, `anomaly`, `time` or `restored`.
     pub kind: String,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
@@ -25,7 +25,7 @@ pub struct EventRow {
     /// `deleted`, `restored`. Policies: `written`, `removed`, `scanning`, `allowed`, `refused`. Access: `authority created`, `authority rotated`, `join token created`, `member
     /// admitted`, `member revoked`, `token created`, `token revoked`, `keys
     /// added`. After a restored snapshot:
-    /// `restored`. Cluster time: `set`.
+    /// `restored`. Cluster time: `set`. Anomalies: `started`, `ended`.
     pub change: String,
     /// What it concerns, for example `shop/web.0` or `node n1`.
     #[serde(default)]

@@ -5,6 +5,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::allocation::AllocationRow;
+use super::anomaly::AnomalyRow;
 use super::deployment::DeploymentRow;
 use super::incident::IncidentRow;
 use super::run::{RunRow, ScheduleRow};
@@ -86,6 +87,9 @@ pub struct JobStatus {
     /// Its last incidents, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<IncidentRow>,
+    /// Its ongoing anomalies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub anomalies: Vec<AnomalyRow>,
     /// Whether an earlier version was healthy and runs something else.
     #[serde(default)]
     pub can_roll_back: bool,

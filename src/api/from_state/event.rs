@@ -71,6 +71,9 @@ impl EventFilter {
             | Event::DeploymentChanged { job, .. }
             | Event::RunChanged { job, .. } => (Some(job), Some(&job.project), None),
             Event::AllocChanged { job, node, .. } => (Some(job), Some(&job.project), Some(node)),
+            Event::AnomalyChanged { anomaly } => {
+                (Some(&anomaly.job), Some(&anomaly.job.project), None)
+            }
             Event::NodeChanged { node, .. } => (None, None, Some(node)),
             Event::VariableChanged { project, .. } | Event::ProjectChanged { project, .. } => {
                 (None, Some(project), None)
@@ -249,6 +252,15 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             step: Some(step.clone()).filter(|step| !step.is_empty()),
             message: message.sentence(),
             reason_code: message.reason_code(),
+            ..bare
+        },
+        Event::AnomalyChanged { anomaly } => EventRow {
+            kind: "anomaly".to_owned(),
+            change: if anomaly.is_ongoing() { "started" } else { "ended" }.to_owned(),
+            project: Some(anomaly.job.project.to_string()),
+            job: Some(anomaly.job.name.to_string()),
+            replica: anomaly.replica,
+            message: crate::view::anomaly::sentence(anomaly),
             ..bare
         },
         Event::TimeSet { by } => EventRow {

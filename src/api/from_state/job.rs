@@ -245,6 +245,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
     let subject = SummaryInput { state, now, id, job, counts: &counts, missing: &missing };
     let is_workflow = job.spec().kind == JobKind::Workflow;
     let runs = state.runs().of(id).rev().filter(|_| is_workflow).take(RUNS_SHOWN);
+    let anomalies = state.anomalies().of(id).iter().filter(|one| one.is_ongoing());
     JobStatus {
         row: row_of(now, id, job, &counts),
         sentence: subject.sentence(),
@@ -266,6 +267,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
             .take(API_FAILURES_SHOWN_MAX)
             .collect(),
         incidents: job.incidents().map(|one| incident::row(now, id, job, one)).collect(),
+        anomalies: anomalies.map(|one| crate::view::anomaly::row(one)).collect(),
         can_roll_back: job.rollback_target(None).is_some(),
         exposed: exposed(state, job),
         runs: runs.map(|one| run::row(state, now, one)).collect(),

@@ -1,6 +1,7 @@
 //! Past measurements and cluster states, through PromQL and as JSON.
 
 pub(super) mod reader;
+mod anomalies;
 mod connections;
 mod encode;
 mod metadata;
@@ -10,4 +11,4 @@ pub(super) mod services;
 pub(super) mod usage;
 
 pub(crate) const RESOURCES: crate::permissions::Resources =
-    &[map::ROUTES, prometheus::ROUTES, services::ROUTES];
+    &[anomalies::ROUTES, map::ROUTES, prometheus::ROUTES, services::ROUTES];

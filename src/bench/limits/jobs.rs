@@ -7,17 +7,20 @@ use super::cluster::{
 };
 use super::{Case, case};
 use crate::model::allocation::{AllocStatus, StopReason};
+use crate::model::anomaly::Anomaly;
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
 use crate::model::limits::{
-    ADOPT_TASKS_MAX, DEPENDENCIES_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX,
-    REPORTS_PER_PROPOSAL_MAX, STOPS_PER_COMMAND_MAX,
+    ADOPT_TASKS_MAX, ANOMALIES_KEPT_PER_JOB, ANOMALY_CHANGES_MAX, ANOMALY_JOBS_MAX,
+    DEPENDENCIES_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX, REPORTS_PER_PROPOSAL_MAX,
+    STOPS_PER_COMMAND_MAX,
 };
 use crate::model::name::AllocId;
 use crate::model::node::NodeState;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::model::time::Timestamp;
+use crate::state::anomalies::AnomalyChange;
 use crate::state::projects::ProjectChange;
 use crate::state::{Adoption, AllocMove, Command};
 
@@ -29,6 +32,21 @@ pub(super) const CASES: &[Case] = &[
     case("other policies for 100,000 replicas", |cluster| {
         cluster.fleet();
         vec![submit(JobSpec { shutdown_delay: Default::default(), ..web(cluster) })]
+    }),
+    case("anomalies of 50 more jobs in a full table", |cluster| {
+        let small = spec("{ job: a, image: a, replicas: 1 }");
+        let kept = cluster.size(ANOMALY_JOBS_MAX);
+        let all = kept + ANOMALY_CHANGES_MAX;
+        let start = |number: usize, replica| Anomaly::example(job(&format!("j{number}")), replica);
+        cluster.apply((0..all).map(|number| submit(named(&small, &format!("j{number}")))));
+        cluster.apply((0..kept).map(|number| {
+            let changes = (0..ANOMALIES_KEPT_PER_JOB as u32).flat_map(|replica| {
+                let one = start(number, replica);
+                [one.clone(), Anomaly { ended_at: Some(Timestamp(2)), ..one }]
+            });
+            Command::from(AnomalyChange(changes.map(Arc::new).collect()))
+        }));
+        vec![AnomalyChange((kept..all).map(|number| Arc::new(start(number, 0))).collect()).into()]
     }),
     case("4,096 routes in place of as many others", |cluster| {
         cluster.apply([submit(exposed("a", 1))]);

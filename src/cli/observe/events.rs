@@ -219,6 +219,7 @@ fn describe_change(event: &EventRow) -> String {
             "eligibility" => "eligibility changed".to_owned(),
             _ => change.to_owned(),
         },
+        "anomaly" => format!("anomaly {change}"),
         "restored" => "state restored from a snapshot".to_owned(),
         _ => change.to_owned(),
     }

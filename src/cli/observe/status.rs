@@ -209,6 +209,10 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     for warning in blocked.chain(&status.warnings) {
         text.push_str(&format!("warning: {}\n", printable(warning)));
     }
+    for anomaly in &status.anomalies {
+        let since = age(output.now, anomaly.started_at);
+        text.push_str(&format!("anomaly, {since} ago: {}\n", printable(&anomaly.sentence)));
+    }
     if !status.unmet.is_empty() {
         text.push_str("not honoured as it was sent to Marathon:\n");
         status.unmet.iter().for_each(|one| text.push_str(&format!("  {}\n", printable(one))));

@@ -200,6 +200,12 @@ pub const CONFIG_FILE_BYTES_MAX: usize = 256 << 10;
 pub const JOB_VERSIONS_KEPT: usize = 20;
 /// Deployments kept of each job.
 pub const DEPLOYMENTS_KEPT_PER_JOB: usize = 10;
+/// Anomalies kept of each job.
+pub const ANOMALIES_KEPT_PER_JOB: usize = 16;
+/// Jobs whose anomalies are kept; those of the job that has been quiet the longest expire first.
+pub const ANOMALY_JOBS_MAX: usize = 1000;
+/// Anomalies that start or end at a time; others follow a minute later.
+pub const ANOMALY_CHANGES_MAX: usize = 50;
 /// Incidents kept of each job.
 pub const INCIDENTS_KEPT_PER_JOB: usize = 5;
 /// Milliseconds without a failure after which a job's incident is over.

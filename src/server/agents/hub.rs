@@ -266,6 +266,7 @@ impl AgentHub {
                         | Event::JobChanged { .. }
                         | Event::DeploymentChanged { .. }
                         | Event::VariableChanged { .. }
+                        | Event::AnomalyChanged { .. }
                         | crate::state::row_event!()
                         | Event::RunChanged { .. }
                         | Event::ProjectChanged { .. }

@@ -31,6 +31,7 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
             jobs.extend(live.map(|alloc| alloc.job.clone()));
         }
         Event::VariableChanged { .. }
+        | Event::AnomalyChanged { .. }
         | crate::state::row_event!()
         | Event::TimeSet { .. }
         | Event::RunChanged { .. }

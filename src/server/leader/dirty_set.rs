@@ -76,6 +76,7 @@ impl DirtySet {
             // Its jobs no longer wait for each other.
             Event::PlanChanged { change: PlanEvent::Failed, .. } => self.scope.all = true,
             Event::VariableChanged { .. }
+            | Event::AnomalyChanged { .. }
             | crate::state::row_event!()
             | Event::PlanChanged { .. }
             | Event::LayerChanged { .. } => {}

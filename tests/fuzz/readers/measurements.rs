@@ -10,6 +10,9 @@ pub fn feed(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else { return };
     let host = measurements::parse_proc(&|_: &str| String::from_utf8_lossy(data).into_owned());
     assert!(host.samples.iter().all(|sample| !sample.name.is_empty()));
+    if let Err(error) = orch::bench::anomalies::parse_series(&String::from_utf8_lossy(data)) {
+        assert_eq!(error.lines().count(), 1, "{error}");
+    }
     match choice % 4 {
         0 => match measurements::parse(&String::from_utf8_lossy(data), 20) {
             Ok(samples) => assert!(samples.len() <= 40),

@@ -79,6 +79,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/servers/self/checksum",
             "GET /v1/servers/self/program",
             "GET /v1/services",
+            "GET /v1/anomalies",
             "GET /v1/usage",
             "GET /v1/volumes",
             "GET /v1/whoami",

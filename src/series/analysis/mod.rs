@@ -1,0 +1,3 @@
+//! Pure functions over the values of series.
+
+pub mod anomaly;

@@ -1,0 +1,105 @@
+//! Anomalies of services, and their sentences.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::query::ConsistencyChoice;
+use super::time::Time;
+use crate::model::anomaly::{Anomaly, Signal};
+
+/// Which anomalies to list.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct AnomalyQuery {
+    /// Only this project. If absent: all projects, or `default` if `job` is given.
+    pub project: Option<String>,
+    /// Only this job.
+    pub job: Option<String>,
+    /// Only those that had not ended before this time (RFC 3339).
+    pub since: Option<String>,
+    /// Only those that had started by this time (RFC 3339).
+    pub until: Option<String>,
+    /// `linearizable` or `stale` [default: linearizable].
+    pub consistency: ConsistencyChoice,
+}
+
+/// The anomalies that are kept.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AnomalyList {
+    /// Newest first.
+    pub items: Vec<AnomalyRow>,
+}
+
+/// A time in which a measurement of a service was outside its expected range.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AnomalyRow {
+    /// The owning project.
+    pub project: String,
+    /// The job's name in it.
+    pub job: String,
+    /// `cpu` (cores per replica), `memory` (bytes per replica), `requests`, `errors` (both per
+    /// second) or `latency` (seconds).
+    pub signal: String,
+    /// The replica that differs from its siblings; absent if the service differs from its past.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<u32>,
+    /// The value when it was detected.
+    pub value: f64,
+    /// The lowest value that was expected then.
+    pub expected_low: f64,
+    /// The highest value that was expected then.
+    pub expected_high: f64,
+    /// Whether value and range are averages over an hour.
+    pub hourly_average: bool,
+    /// The start of the first measurement outside the range.
+    pub started_at: Time,
+    /// The end of the last one; absent while the anomaly is ongoing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<Time>,
+    /// For example `CPU of web.2 rose to 0.90 cores; expected 0.10 to 0.40 from the other replicas`.
+    pub sentence: String,
+}
+
+/// An anomaly as a row.
+pub fn row(anomaly: &Anomaly) -> AnomalyRow {
+    AnomalyRow {
+        project: anomaly.job.project.to_string(),
+        job: anomaly.job.name.to_string(),
+        signal: anomaly.signal.as_str().to_owned(),
+        replica: anomaly.replica,
+        value: anomaly.value as f64 / 1000.0,
+        expected_low: anomaly.expected.0 as f64 / 1000.0,
+        expected_high: anomaly.expected.1 as f64 / 1000.0,
+        hourly_average: anomaly.is_average,
+        started_at: anomaly.started_at.into(),
+        ended_at: anomaly.ended_at.map(Into::into),
+        sentence: sentence(anomaly),
+    }
+}
+
+/// What was measured, and what was expected.
+pub fn sentence(anomaly: &Anomaly) -> String {
+    let Anomaly { job, signal, replica, value, expected: (low, high), .. } = anomaly;
+    let (name, unit, divisor, digits): (_, _, f64, usize) = match signal {
+        Signal::Cpu => ("CPU", "cores", 1000.0, 2),
+        Signal::Memory => ("memory", "MiB", 1000.0 * 1024.0 * 1024.0, 0),
+        Signal::Requests => ("requests", "per second", 1000.0, 1),
+        Signal::Errors => ("errors", "per second", 1000.0, 2),
+        Signal::Latency => ("latency", "ms", 1.0, 0),
+    };
+    let (subject, basis) = match replica {
+        Some(index) => (format!("{job}.{index}"), "the other replicas"),
+        None => (job.to_string(), "its past"),
+    };
+    let is_mean = replica.is_none() && matches!(signal, Signal::Cpu | Signal::Memory);
+    let each = if is_mean { " per replica" } else { "" };
+    let period = if anomaly.is_average { " on average over an hour" } else { "" };
+    let verb = if value >= high { "rose" } else { "fell" };
+    let [value, low, high] =
+        [value, low, high].map(|number| format!("{:.digits$}", *number as f64 / divisor));
+    format!(
+        "{name} of {subject} {verb} to {value} {unit}{each}{period}; expected {low} to {high} from \
+         {basis}"
+    )
+}
