@@ -165,9 +165,9 @@ pub(super) fn record_proposal(command: &Command) -> JobVersions {
     }
     describe(details::of(command));
     match command {
-        Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } => {
-            JobVersions::FromReply(spec.id())
-        }
+        Command::SubmitJob { spec, .. }
+        | Command::AdoptJob { spec, .. }
+        | Command::ResizeJob { spec, .. } => JobVersions::FromReply(spec.id()),
         Command::ScaleJob { job, .. }
         | Command::StopJob { job, .. }
         | Command::RollbackJob { job, .. }

@@ -33,6 +33,7 @@ use orch_zookeeper as zookeeper;
 mod access;
 mod admission;
 mod adopt;
+mod advice;
 mod agents;
 mod allocations;
 mod audit;
@@ -103,6 +104,7 @@ pub use self::zk::zk_settings;
 /// The routes of all files of handlers. A folder lists those of its own files.
 const RESOURCES: &[permissions::Resources] = &[
     access::RESOURCES,
+    advice::RESOURCES,
     &[adopt::ROUTES, allocations::ROUTES, audit::ROUTES],
     console::RESOURCES,
     &[

@@ -86,6 +86,23 @@ pub(super) async fn plan_jobs(
         .await
 }
 
+/// Plans a command that makes `spec` the next version of a stored job.
+pub(super) async fn plan_change(
+    context: &Context,
+    state: &ClusterState,
+    spec: Arc<JobSpec>,
+    command: Command,
+) -> Result<JobPlan, Problem> {
+    let (state, now) = (state.clone(), context.clock.now());
+    let timeout = ("the plan", "try again when the server is less busy");
+    let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
+        let (before, said) = (state.job(&spec.id()).cloned(), warnings(&state, &spec));
+        let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
+        copy.plan_command(command, spec, before.as_ref(), said)
+    });
+    planned.await
+}
+
 /// A copy of the state that the plan is applied to.
 struct DryRun {
     state: ClusterState,
@@ -127,7 +144,6 @@ impl DryRun {
         file: &[JobSpec],
         before: Option<&Arc<Job>>,
     ) -> Result<JobPlan, Problem> {
-        let id = spec.id();
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
         let spec = format::to_stored(spec.clone(), self.state.format());
         let spec = Arc::new(spec);
@@ -144,7 +160,20 @@ impl DryRun {
                 self.apply(Command::ChangeRules(Box::new(change)))?;
             }
         }
-        let reply = self.apply(Command::SubmitJob { spec: spec.clone(), if_version: None })?;
+        let command = Command::SubmitJob { spec: spec.clone(), if_version: None };
+        self.plan_command(command, spec, before, said)
+    }
+
+    /// Plans a command that makes `spec` the job's next version; `said` are the warnings so far.
+    fn plan_command(
+        &mut self,
+        command: Command,
+        spec: Arc<JobSpec>,
+        before: Option<&Arc<Job>>,
+        mut said: Vec<String>,
+    ) -> Result<JobPlan, Problem> {
+        let id = spec.id();
+        let reply = self.apply(command)?;
         let Reply::Job { version, .. } = reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
         };

@@ -29,6 +29,7 @@ mod engine;
 pub mod error;
 pub mod machine_info;
 pub mod figures;
+pub mod forecast;
 pub mod limits;
 pub mod marathon;
 pub mod migrate;

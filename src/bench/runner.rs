@@ -60,6 +60,7 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             let options = schedule::Options { nodes, allocations, runs };
             passes(schedule::run(options, &context.clock), context)
         }
+        BenchVerb::Forecast { dir } => crate::forecast::run(&dir, context),
         BenchVerb::Projects { projects, replicas, runs } => {
             let options = projects::Options { projects, replicas, runs };
             passes(projects::run(options, &context.clock), context)

@@ -20,7 +20,7 @@ use crate::cluster::{
     certificate, dev, node, proxy, rebalance, server, settings, setup, snapshot, start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
-use crate::jobs::{deploy, plan, rollback, run, runs, scale, stop};
+use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, stop};
 use crate::migration::{migrate, zk};
 use crate::observe::{
     cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status, top,
@@ -75,7 +75,10 @@ pub(super) struct Globals {
 
 /// The commands of `orch --help`, grouped by purpose.
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
-    ("Run jobs", &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback"]),
+    (
+        "Run jobs",
+        &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback", "advise"],
+    ),
     (
         "See and reach what runs",
         &[
@@ -148,6 +151,8 @@ enum Command {
     Deploy(deploy::DeployArgs),
     /// Return a job to an earlier version
     Rollback(rollback::RollbackArgs),
+    /// Recommend reservations from past use, and forecast capacity
+    Advise(advise::AdviseArgs),
     /// Replace all replicas of a job, a few at a time
     Restart(rollback::RestartArgs),
     /// Follow and steer runs of workflows: start, list, approve, retry
@@ -339,6 +344,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::PortForward(args) => port_forward::run(args, &context).await,
         Command::Top(args) => top::run(args, &context).await,
         Command::Stop(args) => stop::run(args, &context).await,
+        Command::Advise(args) => advise::run(args, &context).await,
         Command::Scale(args) => scale::run(args, &context).await,
         Command::Deploy(args) => deploy::run(args, &context).await,
         Command::Rollback(args) => rollback::rollback(args, &context).await,

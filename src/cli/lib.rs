@@ -25,6 +25,7 @@ mod client;
 mod cluster;
 mod command;
 mod completion;
+mod confirm;
 mod context;
 mod failure;
 mod help;

@@ -173,6 +173,11 @@ pub enum BenchVerb {
         /// Directory with windows.json and the CSV files that it lists
         dir: PathBuf,
     },
+    /// Compare forecasts of recorded series with "the same as last week"
+    Forecast {
+        /// Directory of CSV files with a header, and a row every 5 minutes for more than 14 days
+        dir: PathBuf,
+    },
     /// Keep measurements of many series for an hour of simulated time, and ask for them
     Series {
         /// Number of series, 12 of each replica

@@ -50,6 +50,7 @@ pub const PAGES: &[Page] = pages![
     "configuration"
     "secrets"
     "projects"
+    "advice"
     "policies"
     "networking"
     "load-balancer"

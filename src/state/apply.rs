@@ -347,6 +347,7 @@ impl ApplyContext<'_> {
                 self.fail_deployment(*deployment, reason, *revert)
             }
             Command::RollbackJob { job, to } => self.rollback_job(job, *to),
+            Command::ResizeJob { spec, if_version, marathon } => self.resize_job(spec, *if_version, marathon.as_ref()),
             Command::RestartJob { job } => self.restart_job(job),
             Command::MoveAllocs { moves } => self.move_allocs(moves),
             Command::PreemptAllocs { victims, by } => self.preempt_allocs(victims, by),

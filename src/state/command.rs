@@ -333,6 +333,15 @@ pub enum Command {
     },
     /// Starts and ends anomalies.
     ChangeAnomalies(Box<AnomalyChange>),
+    /// Changes CPU and memory of a running service or system job.
+    ResizeJob {
+        /// The stored specification of `if_version`, with the new resources.
+        spec: Arc<JobSpec>,
+        /// The version that has to be the current one.
+        if_version: u64,
+        /// The JSON of its declaration as an app or pod, with the new resources.
+        marathon: Option<Arc<str>>,
+    },
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -388,6 +397,7 @@ impl Command {
             Self::CompleteDeployment { .. } => "complete_deployment",
             Self::FailDeployment { .. } => "fail_deployment",
             Self::RollbackJob { .. } => "rollback_job",
+            Self::ResizeJob { .. } => "resize_job",
             Self::RestartJob { .. } => "restart_job",
             Self::MoveAllocs { .. } => "move_allocs",
             Self::PreemptAllocs { .. } => "preempt_allocs",

@@ -327,6 +327,8 @@ pub enum JobChange {
     /// A job that it depends on with `restart` was updated.
     #[serde(rename = "dependency_changed")]
     DependencyChanged,
+    /// Its CPU or memory was changed, and nothing else.
+    Resized,
 }
 
 impl JobChange {

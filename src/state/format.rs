@@ -113,6 +113,7 @@ impl Command {
             {
                 THIRD
             }
+            Self::ResizeJob { .. } => THIRD,
             Self::ChangeProject { change: ProjectChange::Name { .. }, .. } => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_3() => {
                 THIRD

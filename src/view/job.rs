@@ -273,7 +273,7 @@ pub struct JobVersionRow {
     /// When it was created.
     pub at: Time,
     /// What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
-    /// `configured`, `secret changed`, `image changed`, `dependency changed`.
+    /// `configured`, `secret changed`, `image changed`, `dependency changed`, `resized`.
     pub change: String,
     /// Whether it is the current version.
     pub current: bool,

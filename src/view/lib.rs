@@ -9,6 +9,7 @@ use orch_model::{self as model, limits};
 pub mod access;
 pub mod access_log;
 pub mod adopt;
+pub mod advice;
 pub mod allocation;
 pub mod anomaly;
 pub mod artifact;

@@ -321,6 +321,7 @@ fn measurements() {
     let inputs = [
         [&[0], page.as_bytes()].concat(),
         b"\0cpu0 1 2\nA(b): 3 kB\nTcp: InSegs\nTcp: 4\nmd0 : active a[0]\n [2/1]\n".to_vec(),
+        b"\0timestamp,cpu,memory\n0,1.5,2\n300,,3\n".to_vec(),
         [&[1], packed.as_slice()].concat(),
         [&[2], found.as_slice()].concat(),
         [&[3], line.as_slice()].concat(),

@@ -37,6 +37,7 @@ pub(super) fn of(command: &Command) -> Value {
         }
         Command::StopJob { job: id, purge } => with(job(id), json!({ "purge": flag(*purge) })),
         Command::ScaleJob { job: id, replicas } => with(job(id), json!({ "replicas": replicas })),
+        Command::ResizeJob { spec, .. } => job(&spec.id()),
         Command::RollbackJob { job: id, to } => with(job(id), json!({ "to": to })),
         Command::RestartJob { job: id } => job(id),
         Command::FailDeployment { revert, .. } => json!({ "revert": revert }),

@@ -633,5 +633,6 @@ pub(super) fn change_name(change: JobChange) -> &'static str {
         JobChange::SecretChanged => "secret changed",
         JobChange::ImageChanged => "image changed",
         JobChange::DependencyChanged => "dependency changed",
+        JobChange::Resized => "resized",
     }
 }

@@ -24,15 +24,15 @@ use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
 pub(crate) const ROUTES: &[Route] = &[route!(read_project_usage, Read, Project, Named)];
 
 const MONTH: Millis = Millis::from_secs(30 * 24 * 3600);
-const GIB: f64 = (1_u64 << 30) as f64;
+pub(crate) const GIB: f64 = (1_u64 << 30) as f64;
 /// The hours that one measurement stands for.
 const HOURS_PER_SAMPLE: f64 = GRID_MS as f64 / 3_600_000.0;
 
 /// A range function, its metric, the factor that converts the result to hours, and the field for
 /// it.
-type UsageComponent = (&'static str, &'static str, f64, fn(&mut Hours) -> &mut f64);
+pub(crate) type UsageComponent = (&'static str, &'static str, f64, fn(&mut Hours) -> &mut f64);
 
-const COMPONENTS: [UsageComponent; 5] = [
+pub(crate) const COMPONENTS: [UsageComponent; 5] = [
     ("sum_over_time", RESERVED_CPU, HOURS_PER_SAMPLE, |of| &mut of.core_hours),
     ("increase", "container_cpu_usage_seconds_total", 1.0 / 3600.0, |of| &mut of.core_hours_used),
     ("sum_over_time", RESERVED_MEMORY, HOURS_PER_SAMPLE / GIB, |of| &mut of.memory_gib_hours),
@@ -57,8 +57,13 @@ pub(crate) fn read_prices(value: &[u8]) -> Result<Prices, String> {
     }
 }
 
-fn prices(state: &ClusterState) -> Option<Prices> {
+pub(crate) fn prices(state: &ClusterState) -> Option<Prices> {
     read_prices(&state.layers().get(&(Layer::Cluster, VariablePath::prices()))?.value).ok()
+}
+
+/// The price of what was reserved.
+pub(crate) fn cost(hours: &Hours, of: &Prices) -> f64 {
+    hours.core_hours * of.cpu + hours.memory_gib_hours * of.memory + hours.gpu_hours * of.gpu
 }
 
 /// Core hours and memory hours of each job, reserved and used, with their price.
@@ -99,9 +104,7 @@ pub(crate) async fn read_project_usage(
     }
     let prices = prices(&state);
     for one in jobs.values_mut().chain([&mut total]) {
-        one.cost = prices.as_ref().map(|of| {
-            one.core_hours * of.cpu + one.memory_gib_hours * of.memory + one.gpu_hours * of.gpu
-        });
+        one.cost = prices.as_ref().map(|of| cost(one, of));
     }
     let (project, since, until) = (name.to_string(), since.into(), until.into());
     let usage = ProjectUsage { project, since, until, jobs, total, prices, gaps };

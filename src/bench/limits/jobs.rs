@@ -106,6 +106,11 @@ pub(super) const CASES: &[Case] = &[
         cluster.begin_with("large", large_versions);
         vec![Command::RollbackJob { job: job("large"), to: Some(1) }]
     }),
+    case("a job of 1 MiB with 20 versions", |cluster| {
+        cluster.begin_with("large", large_versions);
+        let (spec, if_version) = (Arc::new(large(cluster, "resized")), JOB_VERSIONS_KEPT as u64);
+        vec![Command::ResizeJob { spec, if_version, marathon: None }]
+    }),
     case("100 times a job with 100,000 replicas", |cluster| {
         cluster.fleet();
         vec![Command::RestartJob { job: job("web") }; 100]

@@ -1,5 +1,6 @@
 //! Commands that run jobs.
 
+pub(crate) mod advise;
 pub(crate) mod compose;
 pub(crate) mod deploy;
 pub(crate) mod job_file;

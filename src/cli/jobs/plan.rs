@@ -74,7 +74,7 @@ pub(crate) async fn request_plans(
     Ok(reply.jobs)
 }
 
-fn describe(plan: &JobPlan, output: &Output) -> String {
+pub(super) fn describe(plan: &JobPlan, output: &Output) -> String {
     let name = job_name(&plan.project, &plan.job);
     let mut text = match plan.action.as_str() {
         "create" => format!("{name}: new {} job\n", plan.r#type),

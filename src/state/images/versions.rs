@@ -23,14 +23,17 @@ impl Job {
         self.versions.iter().rev().find_map(|known| self.images.get(&known.runs_as)?.get(name))
     }
 
-    /// Gives the next version the images of `back`. A version that orch creates by itself gets
-    /// those of the current one: only a user's command brings in new code.
+    /// Gives the next version the images of `back`. A version that orch creates by itself, or
+    /// that is resized, gets those of the current one: only a user's command brings in new code.
     pub(crate) fn inherit_pins(&mut self, runs_as: u64, change: JobChange, back: Option<u64>) {
-        let is_automatic = matches!(
+        let keeps_images = matches!(
             change,
-            JobChange::Configured | JobChange::SecretChanged | JobChange::DependencyChanged
+            JobChange::Configured
+                | JobChange::SecretChanged
+                | JobChange::DependencyChanged
+                | JobChange::Resized
         );
-        let from = back.or(is_automatic.then(|| self.current().version));
+        let from = back.or(keeps_images.then(|| self.current().version));
         if let Some(mut pins) = from.and_then(|from| self.pins_of(from)).cloned() {
             pins.reverted |= back.is_some();
             self.images.insert(runs_as, pins);

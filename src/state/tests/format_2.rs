@@ -88,6 +88,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         ])
         .into(),
         Command::Continue,
+        Command::ResizeJob { spec: super::service("web", 2), if_version: 1, marathon: None },
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
         Command::ReleaseLayer { id: 1 },
         Command::SetTime { from: Timestamp(2), to: Timestamp(1) },

@@ -13,6 +13,9 @@ pub fn feed(data: &[u8]) {
     if let Err(error) = orch::bench::anomalies::parse_series(&String::from_utf8_lossy(data)) {
         assert_eq!(error.lines().count(), 1, "{error}");
     }
+    if let Ok(columns) = orch::bench::forecast::parse_columns(&String::from_utf8_lossy(data)) {
+        assert!(columns.windows(2).all(|pair| pair[0].1.len() == pair[1].1.len()));
+    }
     match choice % 4 {
         0 => match measurements::parse(&String::from_utf8_lossy(data), 20) {
             Ok(samples) => assert!(samples.len() <= 40),

@@ -1,5 +1,6 @@
 //! What was measured and printed, and can be seen later.
 
+mod advice;
 mod bounds;
 mod incidents;
 mod measured;

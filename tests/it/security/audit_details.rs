@@ -12,6 +12,7 @@ use crate::support::{Cluster, Http};
 /// Routes with a body whose rows need no details, or get them from a request that this test can't make.
 const WITHOUT: &[&str] = &[
     // They change nothing.
+    "POST /v1/jobs/{name}/resources/plan",
     "POST /v1/login",
     "POST /v1/login/device",
     "POST /v1/plan",
@@ -62,6 +63,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("PUT /v1/variables/{path}", "a/b?job=web", json!("hush-2"), "job=web project=default variable=a/b"),
         ("POST /v1/jobs", "", json!("job: web\nreplicas: 1\ncommand: sleep 9\nlabels: { marathon.id: /web }\n"), "job=web project=default"),
         ("PUT /v1/jobs/{name}/marathon", "web", app, "job=web"),
+        ("PUT /v1/jobs/{name}/resources", "web", json!({ "if_version": 1, "tasks": [] }), "job=web"),
         ("PUT /v1/jobs/{name}/scale", "web", json!({ "replicas": 3 }), "replicas=3"),
         ("POST /v1/jobs/{name}/rollback", "web", json!({ "version": 1 }), "to=1"),
         ("POST /v1/deployments/{id}/abort", "d1", json!({ "revert": true }), "revert=true"),

@@ -5,8 +5,9 @@
 use clap::Args;
 
 use super::import_client::ImportClient;
-use super::migrate::{confirm, read};
+use super::migrate::read;
 use crate::client::ApiCall;
+use crate::confirm::confirm;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::format::count;

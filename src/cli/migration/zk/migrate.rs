@@ -14,6 +14,7 @@ use super::sessions::missing;
 use super::wait::join;
 use crate::client::ApiCall;
 use crate::config::host_name;
+use crate::confirm::confirm;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::format::{age, bytes, count, or_dash};
@@ -414,23 +415,4 @@ async fn finish(name: &str, yes: bool, context: &Context) -> Result<(), Failure>
     context
         .output
         .value(&row, || format!("finished the migration {name}; the old ensemble can be removed"))
-}
-
-/// Asks for confirmation on a terminal.
-pub(super) fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
-    if yes {
-        return Ok(());
-    }
-    if !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
-        return Err(Failure::usage(what).hint("add --yes when there is no terminal to ask on"));
-    }
-    note(&format!("{what} Type yes to continue:"));
-    let mut answer = String::new();
-    std::io::stdin()
-        .read_line(&mut answer)
-        .map_err(|error| Failure::failed(format!("can't read the answer: {error}")))?;
-    match answer.trim() {
-        "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::REFUSED, "not confirmed; nothing was changed")),
-    }
 }

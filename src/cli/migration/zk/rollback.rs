@@ -11,8 +11,9 @@ use futures::StreamExt;
 use serde::Serialize;
 
 use super::import_client::ImportClient;
-use super::migrate::{confirm, read};
+use super::migrate::read;
 use crate::client::{ApiCall, byte_stream};
+use crate::confirm::confirm;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::format::count;

@@ -1,0 +1,84 @@
+//! When reservations will reach a project's quota, or the cluster's capacity.
+
+use super::report::too_little_history;
+use super::windows::{DAY_MS, HOUR_MS, Windows, format_days};
+use crate::api::measurements::reader::{MetricsQueryError, MetricsReader};
+use crate::model::name::ProjectName;
+use crate::model::quota::Measure;
+use crate::model::time::Timestamp;
+use crate::series::GRID_MS;
+use crate::series::analysis::sizing::days_until_full;
+use crate::series::names::{RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
+use crate::state::State;
+use crate::view::advice::AdviceRow;
+
+const METRICS: [(Measure, &str); 3] = [
+    (Measure::Cpu, RESERVED_CPU),
+    (Measure::Memory, RESERVED_MEMORY),
+    (Measure::Gpu, RESERVED_GPUS),
+];
+/// A trend needs 4 hourly values.
+const TREND_DAYS_MIN: f64 = 4.0 / 24.0;
+
+/// What is reserved, and how much can be; none without a bound.
+fn fill(state: &State, project: Option<&ProjectName>, measure: Measure) -> Option<(u64, u64)> {
+    let projects = state.projects();
+    let (held, max): (u64, u64) = match project {
+        Some(name) => {
+            (projects.held(name).of(measure), projects.get(name)?.settings.max.get(measure)?)
+        }
+        None => {
+            let each = projects.all().map(|one| projects.held(&one.name).of(measure));
+            (each.sum(), measure.of(state.capacity()))
+        }
+    };
+    // Unused GPUs have no series.
+    (max > 0 && (held > 0 || measure != Measure::Gpu)).then_some((held, max))
+}
+
+/// The rows of a project's quota; without a project, of the cluster.
+pub(super) async fn advise(
+    reader: &mut MetricsReader,
+    state: &State,
+    project: Option<ProjectName>,
+    now: Timestamp,
+    min_days: f64,
+) -> Result<Vec<AdviceRow>, MetricsQueryError> {
+    let (windows, min_days) =
+        (Windows::until(now, 28 * DAY_MS, HOUR_MS), min_days.max(TREND_DAYS_MIN));
+    let (kind, bound, remedy) = match project {
+        Some(_) => ("quota_full", "quota", "raise the quota"),
+        None => ("cluster_full", "capacity", "add nodes"),
+    };
+    reader.projects = project.clone().map(|only| [only].into());
+    let mut rows = Vec::new();
+    for (measure, metric) in METRICS {
+        let Some((held, max)) = fill(state, project.as_ref(), measure) else { continue };
+        let query = format!("sum_over_time({metric}[1h]) / {}", HOUR_MS / GRID_MS);
+        let hourly = windows.sum(reader, &query).await?;
+        let mut row = AdviceRow {
+            kind: kind.to_owned(),
+            project: project.as_ref().map(ToString::to_string),
+            resource: Some(measure.to_string()),
+            days: windows.days(&hourly),
+            current: Some(measure.number(held)),
+            ..AdviceRow::default()
+        };
+        let (when, days) = if held >= max {
+            ("is full".to_owned(), 0.0)
+        } else if row.days < min_days {
+            row = too_little_history(row, min_days);
+            row.message = format!("{measure} {bound}: {}", row.message);
+            rows.push(row);
+            continue;
+        } else if let Some(days) = days_until_full(&hourly, measure.number(max)) {
+            (format!("will be full in {}", format_days(days)), days)
+        } else {
+            continue;
+        };
+        let (held, max) = (measure.format_amount(held), measure.format_amount(max));
+        let message = format!("{measure} {bound} {when}: {held} of {max} reserved; {remedy}");
+        rows.push(AdviceRow { message, days_left: Some(days), ..row });
+    }
+    Ok(rows)
+}

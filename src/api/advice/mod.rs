@@ -1,0 +1,13 @@
+//! Advice from past use, and applying it. Computed for each request; nothing is stored.
+//!
+//! Start at `report`. The rules are in `series/analysis/sizing`.
+
+mod capacity;
+mod compare;
+mod jobs;
+mod report;
+mod resize;
+mod windows;
+
+pub(crate) const RESOURCES: crate::permissions::Resources =
+    &[compare::ROUTES, report::ROUTES, resize::ROUTES];

@@ -1,0 +1,84 @@
+//! Reads queries as one value for each window of time, with NaN for gaps.
+
+use crate::api::measurements::reader::{MetricsQueryError, MetricsReader, millis};
+use crate::model::time::Timestamp;
+use crate::series::analysis::forecast::present;
+use crate::series::promql::{QueryResult, QuerySteps};
+use crate::series::{GRID_MS, Labels};
+
+pub(super) const HOUR_MS: i64 = 3_600_000;
+pub(super) const DAY_MS: i64 = 24 * HOUR_MS;
+
+/// The series of one query.
+pub(super) type WindowSeries = Vec<(Labels, Vec<f64>)>;
+
+/// Consecutive windows of equal length.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Windows {
+    /// The start of the first one.
+    pub(super) start: i64,
+    step: i64,
+    count: i64,
+}
+
+impl Windows {
+    pub(super) fn until(now: Timestamp, length: i64, step: i64) -> Self {
+        let count = (length + step - 1) / step;
+        Self { start: millis(now) / GRID_MS * GRID_MS - count * step, step, count }
+    }
+
+    /// The number of windows that have ended at a time.
+    pub(super) fn ended_at(self, at: i64) -> usize {
+        ((at - self.start) / self.step).max(0) as usize
+    }
+
+    /// The days that the values cover, without gaps.
+    pub(super) fn days(self, values: &[f64]) -> f64 {
+        (present(values).count() as i64 * self.step) as f64 / DAY_MS as f64
+    }
+
+    /// Releases the result's budget: callers keep only those of a few jobs at a time.
+    pub(super) async fn read(
+        self,
+        reader: &mut MetricsReader,
+        query: &str,
+    ) -> Result<WindowSeries, MetricsQueryError> {
+        let (first, before) = (self.start + self.step, reader.budget().used());
+        let steps = QuerySteps::new(first, self.start + self.count * self.step, self.step)?;
+        let mut all = Vec::new();
+        if let QueryResult::Matrix(lines) = reader.evaluate(query, (steps, None)).await? {
+            for (labels, points) in lines {
+                let mut values = vec![f64::NAN; self.count as usize];
+                for (at, value) in points {
+                    if let Some(slot) = values.get_mut(self.ended_at(at - self.step)) {
+                        *slot = value;
+                    }
+                }
+                all.push((labels, values));
+            }
+        }
+        reader.budget().settle(before)?;
+        Ok(all)
+    }
+
+    /// The sum of a query's series; empty if it has none.
+    pub(super) async fn sum(
+        self,
+        reader: &mut MetricsReader,
+        query: &str,
+    ) -> Result<Vec<f64>, MetricsQueryError> {
+        let mut found = self.read(reader, &format!("sum({query})")).await?;
+        Ok(found.pop().map(|(_, values)| values).unwrap_or_default())
+    }
+}
+
+/// For example `3.5 days`, `2.0 hours` or `10 minutes`.
+pub(super) fn format_days(days: f64) -> String {
+    if days >= 1.0 {
+        format!("{days:.1} days")
+    } else if days * 24.0 >= 1.0 {
+        format!("{:.1} hours", days * 24.0)
+    } else {
+        format!("{:.0} minutes", days * 1440.0)
+    }
+}

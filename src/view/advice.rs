@@ -1,0 +1,153 @@
+//! Advice on reservations and capacity, and the comparison of projects.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::project::Hours;
+use super::time::Time;
+
+/// What advice is wanted for.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct AdviceQuery {
+    /// Only this project.
+    pub project: Option<String>,
+    /// Only this job.
+    pub job: Option<String>,
+    /// How far back the use of jobs counts, 5m to 30d [default: 8d].
+    pub history: Option<String>,
+    /// No advice rests on less [default: 1d, or `history` if that is shorter].
+    pub min_history: Option<String>,
+}
+
+/// Advice from past use.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct AdviceReport {
+    /// The result in one sentence.
+    pub summary: String,
+    /// By project and job.
+    pub advice: Vec<AdviceRow>,
+    /// The changes that follow from it, one for each job.
+    pub changes: Vec<AdvisedChange>,
+    /// What they save in 30 days; negative if they cost more; none without prices.
+    pub monthly_saving: Option<f64>,
+    /// The unit of money.
+    pub currency: String,
+    /// Why measurements are missing. Nothing is lowered then.
+    pub gaps: Vec<String>,
+}
+
+/// One finding.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct AdviceRow {
+    /// `too_large`, `too_small`, `throttled`, `oom_killed`, `at_limit`, `memory_growing`, `idle`,
+    /// `quota_full`, `cluster_full` or `too_little_history`.
+    pub kind: String,
+    /// None for the cluster.
+    pub project: Option<String>,
+    /// None for a quota or the cluster.
+    pub job: Option<String>,
+    /// None unless it is about one task.
+    pub task: Option<String>,
+    /// `cpu`, `memory` or `gpu`.
+    pub resource: Option<String>,
+    /// The finding as a sentence.
+    pub message: String,
+    /// The days of measurements that it rests on, without gaps.
+    pub days: f64,
+    /// The reservation, in cores, bytes or GPUs.
+    pub current: Option<f64>,
+    /// The new reservation.
+    pub recommended: Option<f64>,
+    /// The measured windows of 5 minutes.
+    pub windows: Option<u64>,
+    /// Those in which a replica used more than the new reservation.
+    pub exceeded: Option<u64>,
+    /// Money saved in 30 days by all replicas; for an idle job, by stopping it.
+    pub monthly_saving: Option<f64>,
+    /// Days until the limit, quota or capacity is reached.
+    pub days_left: Option<f64>,
+}
+
+/// The advised change of one job.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct AdvisedChange {
+    /// The owning project.
+    pub project: String,
+    /// The job's name.
+    pub job: String,
+    /// The body for `PUT /v1/jobs/{name}/resources`.
+    pub request: ResizeRequest,
+}
+
+/// New CPU and memory for tasks of a job.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResizeRequest {
+    /// Refused unless the job is at this version.
+    pub if_version: u64,
+    /// Refused unless the job was created at this time: versions begin again after a purge.
+    pub if_created_at: Option<Time>,
+    /// The tasks that change.
+    pub tasks: Vec<TaskResize>,
+}
+
+/// New values of one task; absent ones stay.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TaskResize {
+    /// The task's name.
+    pub task: String,
+    /// Reserved thousandths of a core.
+    pub cpu_milli: Option<u64>,
+    /// Their limit.
+    pub cpu_limit_milli: Option<u64>,
+    /// Reserved bytes.
+    pub memory: Option<u64>,
+    /// Their limit.
+    pub memory_limit: Option<u64>,
+}
+
+/// The time over which projects are compared.
+#[derive(Debug, Clone, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ComparisonQuery {
+    /// The last 1 to 30 days [default: 7].
+    pub days: Option<u32>,
+}
+
+/// Projects side by side.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+pub struct ProjectComparison {
+    /// By name.
+    pub projects: Vec<ComparedProject>,
+    /// The unit of money.
+    pub currency: String,
+    /// Why measurements are missing.
+    pub gaps: Vec<String>,
+}
+
+/// Use, waste, cost and trend of a project.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+pub struct ComparedProject {
+    /// The project.
+    pub project: String,
+    /// The days with measurements.
+    pub days: f64,
+    /// Reserved, used, and the cost.
+    pub total: Hours,
+    /// The same for each 24 hours, oldest first.
+    pub daily: Vec<Hours>,
+    /// Reserved and not used.
+    pub core_hours_wasted: f64,
+    /// Reserved and not used.
+    pub memory_gib_hours_wasted: f64,
+    /// The price of both; none without prices.
+    pub cost_wasted: Option<f64>,
+    /// Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
+    pub cpu_trend_percent: Option<f64>,
+    /// The same for used memory.
+    pub memory_trend_percent: Option<f64>,
+}
