@@ -50,16 +50,29 @@ pub(super) async fn save_snapshot(
     Params(query): Params<SaveSnapshot>,
 ) -> Result<Response, Problem> {
     let view = context.view(query.consistency).await?;
-    let state = match only_project(query.project.as_deref())? {
+    let project = only_project(query.project.as_deref())?;
+    let is_backup = project.is_none() && view.state.format() >= THIRD;
+    let state = match project {
         Some(name) => {
             view.state.of_project(&name).ok_or_else(|| Problem::not_found("project", name))?
         }
         None => (*view.state).clone(),
     };
     let slot = (context.stream_slot()?, context.work.download().await?);
+    let consensus = context.consensus.clone();
     let body = from_writer(move |out| {
         let _slot = slot;
-        orch_backup::write(&state, out).map_err(io::Error::other)
+        orch_backup::write(&state, &mut *out).map_err(io::Error::other)?;
+        out.flush()?;
+        if is_backup {
+            // Not awaited: a snapshot can also be saved without a leader.
+            tokio::spawn(async move {
+                if let Err(error) = consensus.propose(Command::RecordBackup.into()).await {
+                    tracing::info!(%error, "the time of the snapshot was not recorded");
+                }
+            });
+        }
+        Ok(())
     });
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static(BYTES)),

@@ -39,6 +39,7 @@ pub const PAGES: &[Page] = pages![
     "volumes"
     "operations"
     "on-call"
+    "builtin-alerts"
     "monitoring"
     "anomalies"
     "jobs"

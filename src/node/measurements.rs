@@ -35,6 +35,18 @@ pub(super) async fn open(data_dir: &Path, size: u64, clock: &SharedClock) -> Opt
     }
 }
 
+/// Exports the space of the data directory's file system, since a server's host may have no agent.
+pub(super) fn export_disk(data_dir: &Path, gauges: &api::GaugeSources) {
+    let dir = data_dir.to_owned();
+    gauges.add(move |metrics, _| {
+        let Ok(stat) = rustix::fs::statvfs(&dir) else { return };
+        let bytes =
+            |blocks: u64| i64::try_from(blocks.saturating_mul(stat.f_frsize)).unwrap_or(i64::MAX);
+        metrics.disk_available.set(bytes(stat.f_bavail));
+        metrics.disk_size.set(bytes(stat.f_blocks));
+    });
+}
+
 /// Records what `/metrics` shows at each point of the grid. These series belong to no project, so
 /// only callers who may read `/metrics` find them.
 #[derive(Clone)]

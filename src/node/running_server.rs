@@ -161,6 +161,7 @@ impl Server {
             .start(&supervisor)
             .map_err(NodeError::Audit)?;
         let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
+        measurements::export_disk(&data_dir, &gauges);
         let store = measurements::open(&data_dir, part.history_size, &clock).await;
         let (history, measurements) = server::MetricsStore::start(
             consensus.clone(),

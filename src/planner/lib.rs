@@ -33,7 +33,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::pass::Pass;
 pub use self::pass::{node_reservation, plan};
 pub use self::replacements::{NodeImages, PrefetchStatus, Replacement, Replacements};
-pub use self::replicas::{GROUP_PLACEMENT_DELAY, RescheduleTime, reschedule_time};
+pub use self::replicas::{
+    GROUP_PLACEMENT_DELAY, RescheduleTime, desired_replicas, reschedule_time,
+};
 pub use self::scheduler::rebalance;
 use self::scheduler::{NodeRefusal, NodeRefusals};
 use crate::model::name::{JobId, NodeName};

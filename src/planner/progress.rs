@@ -49,11 +49,7 @@ pub fn progress(
     deployment: &Deployment,
 ) -> ProgressReport {
     let id = &deployment.job;
-    let spec = job.spec();
-    let wanted = match spec.kind {
-        JobKind::System => super::replicas::system_nodes(state, job).count() as u32,
-        _ => job.replicas(),
-    };
+    let wanted = super::desired_replicas(state, job);
     let mut progress = ProgressReport { wanted, updated: 0, ready: 0, old: 0, waits: None };
     let mut coming: Option<&Allocation> = None;
     for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active()) {

@@ -125,6 +125,14 @@ pub(super) fn was_stopped_for_update(last: &Allocation) -> bool {
     matches!(last.desired, Desired::Stop(StopReason::Updated | StopReason::Reverted))
 }
 
+/// The number of replicas that a job should have; for a system job, that of the nodes that fit it.
+pub fn desired_replicas(state: &State, job: &Job) -> u32 {
+    match job.spec().kind {
+        JobKind::System => system_nodes(state, job).count() as u32,
+        _ => job.replicas(),
+    }
+}
+
 /// The nodes that have, or should have, a replica of a system job.
 pub(super) fn system_nodes<'s>(
     state: &'s State,

@@ -36,6 +36,28 @@ pub const RESERVED_GPUS: &str = "orch_job_reserved_gpus";
 pub const JOB_RESTARTS: &str = "orch_job_restarts_total";
 /// Kills for memory of a job.
 pub const JOB_OOM_KILLS: &str = "orch_job_oom_kills_total";
+/// Replicas that the service or system job should have.
+pub const JOB_DESIRED: &str = "orch_job_desired_replicas";
+/// Replicas of the service or system job that are ready.
+pub const JOB_READY: &str = "orch_job_ready_replicas";
+/// Runs by `state`: all active ones, and the ended ones among the last 20.
+pub const JOB_RUNS: &str = "orch_job_runs";
+/// Runs that were created.
+pub const JOB_RUNS_CREATED: &str = "orch_job_runs_created_total";
+/// Steps of the active runs, or else of the last run, by `state`.
+pub const JOB_STEPS: &str = "orch_job_steps";
+/// Duration of the last run that has ended.
+pub const JOB_RUN_SECONDS: &str = "orch_job_run_duration_seconds";
+/// Duration of each `step` of the last run that has ended; the first 50.
+pub const JOB_STEP_SECONDS: &str = "orch_job_step_duration_seconds";
+/// End of the last successful run, in seconds since 1970; 0 if none is kept.
+pub const JOB_LAST_SUCCESS: &str = "orch_job_last_success_timestamp_seconds";
+/// Of a server's own metrics: the free space of its disk.
+pub const SERVER_DISK_AVAILABLE: &str = "orch_server_disk_available_bytes";
+/// Of a server's own metrics: the size of its disk.
+pub const SERVER_DISK_SIZE: &str = "orch_server_disk_size_bytes";
+/// Of a server's own metrics: when certificates expire.
+pub const CERTIFICATE_EXPIRY: &str = "orch_certificate_expiry_timestamp_seconds";
 /// Open connections of a replica, by destination.
 pub const CONNECTIONS: &str = "orch_connections";
 /// Connections of a replica that have ended since the last measurement.
@@ -243,6 +265,14 @@ pub const MEASURED: &[(&str, &str)] = &[
     (PROXY_CALLERS_CLOSED, "Connections through the proxy that have ended in the last 15 seconds"),
     (METRIC_INFO, "1 for each `metric` of the job's own, with its `type`, `help` and `unit`"),
     (FAILED, "Connections that were refused or given up"),
+    (JOB_DESIRED, "Replicas that the service or system job should have"),
+    (JOB_READY, "Replicas of the service or system job that are ready"),
+    (JOB_RUNS, "Runs by `state`: all active ones, and the ended ones among the last 20"),
+    (JOB_RUNS_CREATED, "Runs that were created"),
+    (JOB_STEPS, "Steps of the active runs, or else of the last run, by `state`"),
+    (JOB_RUN_SECONDS, "Duration of the last run that has ended"),
+    (JOB_STEP_SECONDS, "Duration of each `step` of the last run that has ended; the first 50"),
+    (JOB_LAST_SUCCESS, "End of the last successful run, in seconds since 1970; 0 if none is kept"),
     (JOB_OOM_KILLS, "Kills for memory, over all placements of the job"),
     (JOB_RESTARTS, "Restarts, and reschedules after a failure, over all placements of the job"),
     (RESERVED_CPU, "Cores that the job has reserved, on average over 15 seconds"),

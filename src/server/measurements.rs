@@ -8,6 +8,8 @@
 //! Placements are a series too (`orch_allocation_info`, recorded by each server): the map of a past
 //! moment needs no second store.
 
+mod state_series;
+
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,33 +28,24 @@ use crate::env::work::{Cancellation, WorkQueue};
 use crate::limits::{
     API_READ_TIMEOUT_MS, RPC_MESSAGE_BYTES_MAX, SERIES_MESSAGE_BYTES, SERIES_PEER_READS_MAX,
 };
-use crate::model::allocation::{Allocation, Desired};
-use crate::model::name::{JobId, ServerName};
+use crate::model::name::ServerName;
 use crate::model::server::Server;
-use crate::model::time::{Millis, Timestamp};
 use crate::net::MemberClient;
 use crate::observe::metrics::Metrics;
 use crate::queries::MetricsReader;
 use crate::rpc::v1;
 use crate::rpc::v1::history_client::HistoryClient;
 use crate::rpc::v1::history_server::HistoryServer;
-use crate::series::names::{
-    ALLOCATION, INSTANCE, JOB, JOB_OOM_KILLS, JOB_RESTARTS, NAME, NODE, PROJECT, REPLICA,
-    RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY,
-};
 use crate::series::{
-    GRID_MS, QueryBudget, QueryMemory, SampleBatch, SampleGroup, SeriesError, SeriesSelection,
-    SeriesSet, SeriesStore,
+    GRID_MS, QueryBudget, QueryMemory, SampleBatch, SeriesError, SeriesSelection, SeriesSet,
+    SeriesStore,
 };
-use crate::state::State;
 
 /// Timeout for connecting to another server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for another server to begin or continue its answer. Shorter than that of a query, so
 /// that the query can finish without that server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(API_READ_TIMEOUT_MS / 3 * 2);
-/// Allocations in one batch.
-const ALLOCATIONS_PER_BATCH: usize = 5000;
 
 /// The measurements of the cluster. Clones share them.
 #[derive(Debug, Clone)]
@@ -125,8 +118,7 @@ impl MetricsStore {
             let (store, clock) = (store.clone(), consensus.env().clock.clone());
             let time = consensus.state_time();
             let kept = tokio::task::spawn_blocking(move || {
-                for batch in info_series(&state, at).into_iter().chain(job_series(&state, at, time))
-                {
+                for batch in state_series::sample(&state, at, time) {
                     let now = i64::try_from(clock.now().0).unwrap_or_default();
                     let packed = batch.pack().map_err(|error| error.to_string());
                     let taken = packed.and_then(|packed| {
@@ -292,86 +284,6 @@ fn select_for_peer(
     budget.settle(parts.iter().map(Vec::capacity).sum()).map_err(|error| exhausted(&error))?;
     let part = |series: Vec<u8>| v1::SeriesPart { series: series.into(), gaps: Vec::new() };
     Ok(parts.into_iter().map(part).chain([gaps]).collect())
-}
-
-/// The nodes and allocations of the state, as info series with the value 1.
-fn info_series(state: &State, at: i64) -> Vec<SampleBatch> {
-    let node = |node: &Arc<crate::model::node::Node>| {
-        let labels = [(INSTANCE, node.name.to_string()), ("state", node.state.as_str().to_owned())];
-        let mut group = SampleGroup::new(labels);
-        group.add(NODE, 1.0);
-        group
-    };
-    let nodes =
-        SampleBatch { at, groups: state.nodes().map(node).collect(), ..SampleBatch::default() };
-    // Also what has ended since the last time, so that nothing is left out that lived shorter.
-    let before = state.stamp().at - Millis(2 * GRID_MS.unsigned_abs());
-    let is_new = |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
-    let live: Vec<_> = state.allocs().filter(is_new).collect();
-    let allocations = live.chunks(ALLOCATIONS_PER_BATCH).map(|allocs| {
-        let groups = allocs.iter().map(|alloc| allocation(alloc)).collect();
-        SampleBatch { at, groups, ..SampleBatch::default() }
-    });
-    std::iter::once(nodes).chain(allocations).collect()
-}
-
-/// The average reservation of each job since the last point of the grid, up to the cluster time
-/// `now`, so that shorter runs count too; and its failures.
-fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
-    let from = now - Millis(GRID_MS.unsigned_abs());
-    let mut jobs: BTreeMap<&JobId, [f64; 3]> = BTreeMap::new();
-    // The counters continue while a replica waits to be rescheduled.
-    jobs.extend(
-        state
-            .jobs()
-            .filter(|(_, job)| job.ongoing_incident(now).is_some())
-            .map(|(id, _)| (id, [0.0; 3])),
-    );
-    for alloc in state.allocs() {
-        let end = if alloc.ended() { alloc.changed_at } else { now };
-        let part = end.since(alloc.created_at.max(from)).0 as f64 / GRID_MS as f64;
-        if part > 0.0 {
-            let (sum, one) = (jobs.entry(&alloc.job).or_default(), alloc.reserved);
-            sum[0] += part * one.cpu_milli as f64 / 1000.0;
-            sum[1] += part * one.memory as f64;
-            sum[2] += part * f64::from(one.gpu);
-        }
-    }
-    let group = |(id, sums): &(&JobId, [f64; 3])| {
-        let mut group =
-            SampleGroup::new([(PROJECT, id.project.to_string()), (JOB, id.name.to_string())]);
-        let each = [RESERVED_CPU, RESERVED_MEMORY, RESERVED_GPUS].into_iter().zip(sums);
-        each.filter(|(_, sum)| **sum > 0.0).for_each(|(name, sum)| group.add(name, *sum));
-        let failures = state.job(id).and_then(|job| job.failures.as_ref());
-        group.add(JOB_RESTARTS, failures.map_or(0, |all| all.restarts) as f64);
-        group.add(JOB_OOM_KILLS, failures.map_or(0, |all| all.oom_kills) as f64);
-        group
-    };
-    let jobs: Vec<_> = jobs.into_iter().collect();
-    let batch = |jobs: &[_]| SampleBatch {
-        at,
-        groups: jobs.iter().map(group).collect(),
-        ..SampleBatch::default()
-    };
-    jobs.chunks(ALLOCATIONS_PER_BATCH).map(batch).collect()
-}
-
-fn allocation(alloc: &Allocation) -> SampleGroup {
-    let stopping = matches!(alloc.desired, Desired::Stop(_)) && !alloc.ended();
-    let state = if stopping { "stopping" } else { alloc.status.as_str() };
-    let (project, job) = (&alloc.job.project, &alloc.job.name);
-    let mut group = SampleGroup::new([
-        (INSTANCE, alloc.node.to_string()),
-        (NAME, format!("{project}/{job}.{}", alloc.index)),
-        (PROJECT, project.to_string()),
-        (JOB, job.to_string()),
-        (REPLICA, alloc.index.to_string()),
-        ("allocation", alloc.id.to_string()),
-        ("version", alloc.version.to_string()),
-        ("state", state.to_owned()),
-    ]);
-    group.add(ALLOCATION, 1.0);
-    group
 }
 
 #[tonic::async_trait]

@@ -370,6 +370,7 @@ impl ApplyContext<'_> {
             Command::ReserveLayer { id, layer } => self.reserve_layer(*id, layer),
             Command::ReleaseLayer { id } => self.release_layer(*id),
             Command::SetTime { from, to } => self.set_time(*from, *to),
+            Command::RecordBackup => Ok(self.record_backup()),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());
                 Ok(Reply::Done)

@@ -342,6 +342,8 @@ pub enum Command {
         /// The JSON of its declaration as an app or pod, with the new resources.
         marathon: Option<Arc<str>>,
     },
+    /// Records that a snapshot of the whole cluster was saved.
+    RecordBackup,
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -417,6 +419,7 @@ impl Command {
             Self::ReserveLayer { .. } => "reserve_layer",
             Self::ReleaseLayer { .. } => "release_layer",
             Self::SetTime { .. } => "set_time",
+            Self::RecordBackup => "record_backup",
         })
     }
 

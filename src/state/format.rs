@@ -98,6 +98,7 @@ impl Command {
         match_command!(self, |change| change.format(), {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
+            Self::RecordBackup => THIRD,
             Self::ImportZk { step, .. } if step.needs_format_3() => THIRD,
             Self::SetNodeState { reason, .. } | Self::FailDeployment { reason, .. }
                 if !reason.is_text() =>

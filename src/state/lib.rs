@@ -15,6 +15,7 @@ pub mod anomalies;
 mod anonymous_volumes;
 mod apply;
 mod backlog;
+mod backups;
 mod bulk;
 pub mod certificates;
 pub mod codec;
@@ -80,6 +81,7 @@ macro_rules! with_tables {
             roles: crate::roles::Roles => Role,
             ownership: crate::ownership::OwnershipTable => Ownership,
             anomalies: crate::anomalies::AnomalyTable => Anomaly,
+            backups: crate::backups::BackupTable => Backup,
         }
     };
 }

@@ -84,6 +84,7 @@ pub(super) fn of(command: &Command) -> Value {
         | Command::WholeRequest { .. }
         | Command::DropParts { .. }
         | Command::Continue
+        | Command::RecordBackup
         | Command::ReserveLayer { .. }
         | Command::ReleaseLayer { .. } => Value::Null,
     })

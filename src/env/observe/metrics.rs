@@ -108,6 +108,10 @@ pub struct MetricValues {
     pub series: IntGauge,
     /// Bytes of kept measurements.
     pub series_bytes: IntGauge,
+    /// Free space of the data directory's file system.
+    pub disk_available: IntGauge,
+    /// Its size.
+    pub disk_size: IntGauge,
     /// When certificates expire, by kind and name.
     pub certificate_expiry: IntGaugeVec,
     /// Failed attempts of each host name that waits for a certificate.
@@ -315,6 +319,14 @@ impl Metrics {
             series_bytes: gauge(
                 "orch_series_bytes",
                 "Bytes of the measurements that this server keeps",
+            )?,
+            disk_available: gauge(
+                "orch_server_disk_available_bytes",
+                "Free space of the file system with this server's data directory",
+            )?,
+            disk_size: gauge(
+                "orch_server_disk_size_bytes",
+                "Size of the file system with this server's data directory",
             )?,
             certificate_expiry: gauges(
                 "orch_certificate_expiry_timestamp_seconds",

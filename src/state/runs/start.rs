@@ -110,9 +110,9 @@ impl ApplyContext<'_> {
         }
         let waits = matches!(overlap, OverlapPolicy::Queue | OverlapPolicy::Cancel)
             && !self.state.runs.active_of(id).is_empty();
-        self.state
-            .runs
-            .change_job(id, |of_job| (of_job.last, of_job.refused) = (run.id.number, None));
+        self.state.runs.change_job(id, |of_job| {
+            (of_job.last, of_job.refused, of_job.missed) = (run.id.number, None, None);
+        });
         let pairs: Vec<_> =
             run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();
         self.add_ledger_entry(&mut run, String::new(), "created", &by, &pairs.join(" ").into());

@@ -55,6 +55,9 @@ pub struct WorkflowState {
     /// Why a trigger could not start a run, if none has started since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<Reason>,
+    /// The first scheduled time that was skipped, if no run has started since; none in format 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed: Option<Timestamp>,
 }
 
 /// All runs.
@@ -446,8 +449,12 @@ impl RunTable {
     /// Copies the state of a workflow for a snapshot of one project.
     pub(crate) fn save_job(&mut self, job: &JobId, from: &Self) {
         if let Some(known) = from.workflow_state(job) {
-            let saved =
-                WorkflowState { planned: BTreeMap::new(), refused: None, ..(**known).clone() };
+            let saved = WorkflowState {
+                planned: BTreeMap::new(),
+                refused: None,
+                missed: None,
+                ..(**known).clone()
+            };
             self.jobs.insert(job.clone(), Arc::new(saved));
         }
     }

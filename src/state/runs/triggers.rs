@@ -281,8 +281,17 @@ impl ApplyContext<'_> {
             // Those of triggers that the job does not have any more.
             of_job.planned.retain(|_, planned| planned.version == version);
         });
+        if let Some(at) = expected.filter(|at| times.is_empty() && *at <= self.stamp.at) {
+            self.record_missed(id, at);
+        }
         self.start_scheduled(id, version, index, times);
         Ok(Reply::Done)
+    }
+
+    fn record_missed(&mut self, id: &JobId, at: Timestamp) {
+        if !self.state.is_format_2() {
+            self.state.runs.change_job(id, |of_job| of_job.missed = of_job.missed.or(Some(at)));
+        }
     }
 
     /// Starts a run for each of these times of a schedule.
@@ -332,7 +341,12 @@ impl ApplyContext<'_> {
             .map_err(|why| Rejected::new(RejectedCode::Invalid, why))
             .and_then(|inputs| self.start_run(id, RunRequest { inputs, ..order.clone() }));
         let why = match started {
-            Ok(Reply::Run { number: None }) => Reason::OverlapSkipped,
+            Ok(Reply::Run { number: None }) => {
+                if let Some(Value::Int(at)) = order.trigger.get("at_ms") {
+                    self.record_missed(id, Timestamp(at.unsigned_abs()));
+                }
+                Reason::OverlapSkipped
+            }
             Err(rejected) if !self.state.is_format_2() => {
                 let why = self.truncate_reason(&Reason::Refused { error: rejected.message.into() });
                 let has_run = self.add_failed_run(id, order, &why);

@@ -91,6 +91,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::ResizeJob { spec: super::service("web", 2), if_version: 1, marathon: None },
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
         Command::ReleaseLayer { id: 1 },
+        Command::RecordBackup,
         Command::SetTime { from: Timestamp(2), to: Timestamp(1) },
         Command::ImportZk {
             name: "move".into(),

@@ -290,3 +290,10 @@ impl ZkImportPhase {
         }
     }
 }
+
+impl ZkImportStatus {
+    /// When the source last sent anything.
+    pub fn last_contact(&self) -> Timestamp {
+        self.heard_at
+    }
+}

@@ -39,6 +39,39 @@ metrics: http
 expose: { http: { mode: tcp, port: 7610 } }
 "#;
 
+/// For the dashboards: a service that calls itself through the proxy, and a workflow.
+const SITE: &str = r#"
+job: site
+replicas: 1
+command: [sh, -c, "busybox httpd -f -p $PORT & while sleep 1; do busybox wget -Y off -qO- http://PROXY:7611/; done"]
+resources: { cpu: 0.1, memory: 64Mi }
+ports: { http: auto }
+expose: { http: { mode: http, port: 7611 } }
+"#;
+const REPORT: &str = "job: report\nsteps: { sum: { run: 'true' } }\n";
+
+fn each_panel_has_data(http: &Http) {
+    for (text, job) in [
+        (include_str!("../../../config/grafana/cluster.json"), ""),
+        (include_str!("../../../config/grafana/job.json"), "site"),
+        (include_str!("../../../config/grafana/runs.json"), "report"),
+    ] {
+        let text = text.replace("$node", "n1").replace("$project", "default").replace("$job", job);
+        let dashboard: Value =
+            serde_json::from_str(&text.replace("$__rate_interval", "1m")).unwrap();
+        for variable in &dashboard["templating"]["list"].as_array().unwrap()[1..] {
+            let call = variable["query"].as_str().unwrap().strip_prefix("label_values(").unwrap();
+            let (series, label) = call.trim_end_matches(')').rsplit_once(", ").unwrap();
+            assert!(wait_for(http, series)[0].0[label].is_string(), "{variable}");
+        }
+        for panel in dashboard["panels"].as_array().unwrap() {
+            for target in panel["targets"].as_array().unwrap() {
+                wait_for(http, target["expr"].as_str().unwrap());
+            }
+        }
+    }
+}
+
 #[test]
 fn what_was_there_is_seen_later_and_outlives_a_server() {
     let exporter = NodeExporter::start();
@@ -50,6 +83,8 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     cluster.start_member("n1");
     cluster.wait_for_node("n1", "ready");
     cluster.submit(WEB);
+    cluster.submit(&SITE.replace("PROXY:", &format!("{proxy}:")));
+    cluster.submit(REPORT);
     cluster.wait_healthy("web", 1);
     let rows = cluster.orch(&["endpoints", "web", "-o", "json"]).ok().json();
     let address = rows["endpoints"][0]["address"].as_str().unwrap().to_owned();
@@ -92,6 +127,8 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
         "sum by (instance) (container_memory_rss) / node_memory_MemTotal_bytes < 1",
         "time() - container_last_seen{orch_job='web'} < 60",
         "container_oom_events_total{orch_job='web'} == 0",
+        "orch_job_ready_replicas{orch_job='web'} * orch_job_desired_replicas == 1",
+        "orch_job_runs{state='succeeded'} * orch_job_steps == 1",
         // Without a project, so that tokens of projects don't find them.
         "count(orch_nodes{job='orch-server',state='ready',orch_project=''} == 1) == 3",
         "orch_raft_fsync_seconds_bucket{instance='s2',le='+Inf'} > 0",
@@ -102,7 +139,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     let refused = http.get("/prometheus/api/v1/query?query=limitk(1,up)");
     assert_eq!((refused.status, refused.text().contains("limitk() is not supported")), (400, true));
     let names = http.get("/prometheus/api/v1/label/orch_job/values").ok().value();
-    assert_eq!(names["data"], serde_json::json!(["caller", "web"]));
+    assert_eq!(names["data"], serde_json::json!(["caller", "report", "site", "web"]));
     let metadata = http.get("/prometheus/api/v1/metadata").ok().value();
     assert_eq!(metadata["data"]["jobs_done_total"][0]["type"], "counter");
     for path in
@@ -118,7 +155,8 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     // A map of now, and of the time before the job was stopped.
     let jobs = |map: &Value| -> BTreeSet<String> {
         let replicas = map["replicas"].as_array().unwrap();
-        replicas.iter().map(|replica| replica["job"].as_str().unwrap().to_owned()).collect()
+        let names = replicas.iter().map(|replica| replica["job"].as_str().unwrap());
+        names.filter(|name| !["report", "site"].contains(name)).map(str::to_owned).collect()
     };
     let both = BTreeSet::from(["caller", "web"].map(str::to_owned));
     let before = http.get("/v1/map").ok().value();
@@ -135,14 +173,16 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     let at = before["at"].as_str().unwrap();
 
     // By now there are enough measurements for rates.
-    let dashboard: Value =
-        serde_json::from_str(include_str!("../../../config/grafana.json")).unwrap();
-    for panel in dashboard["panels"].as_array().unwrap() {
-        let query = panel["targets"][0]["expr"].as_str().unwrap();
-        wait_for(&http, &query.replace("$node", "n1").replace("$__rate_interval", "1m"));
-    }
+    each_panel_has_data(&http);
+
+    http.get("/v1/snapshot").ok();
+    wait_until("the snapshot to be recorded", LONG, || {
+        let is_recorded = http.get("/metrics").text().contains("{command=\"record_backup\"} 1");
+        if is_recorded { Ok(()) } else { Err("not applied".to_owned()) }
+    });
 
     // Each node's measurements are on two servers.
+    wait_for_server_down(&cluster, false);
     cluster.kill("s1");
     for server in ["s2", "s3"] {
         let http = cluster.http(server);
@@ -162,6 +202,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     cluster.orch_at("s2", &["top", "--at", "2999-01-01"]).code(4).says(&["in the future"]);
 
     // What a killed server had taken is there when it is back.
+    wait_for_server_down(&cluster, true);
     cluster.start_member("s1");
     cluster.wait_ready("s1");
     let back = cluster.http("s1").get(&format!("/v1/map?at={at}")).ok().value();
@@ -169,6 +210,16 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     cluster.orch(&["events", "--since", "1h", "--job", "web"]).ok().says(&["created as version 1"]);
     let none = cluster.orch(&["events", "--since", "0s"]).ok();
     assert_eq!(none.stdout, "");
+    wait_for_server_down(&cluster, false);
+}
+
+fn wait_for_server_down(cluster: &Cluster, is_listed: bool) {
+    wait_until("the alert ServerDown to change", LONG, || {
+        let alerts = cluster.orch_at("s2", &["alert", "ls", "-o", "json"]).stdout;
+        let is_done =
+            !alerts.is_empty() && alerts.contains("server s1 does not answer") == is_listed;
+        if is_done { Ok(()) } else { Err(alerts) }
+    });
 }
 
 fn memory_time(at: &str) -> i64 {

@@ -1,0 +1,139 @@
+//! The built-in alert rules. Each is a function that lists the conditions that hold now.
+//!
+//! Most read only the state, so they need no measurements and give the same answer on a new leader.
+//! A rule's only memory is its firing alerts, which are in the state too. Start at `RULES`;
+//! `evaluator` decides when each runs.
+
+mod cluster;
+mod condition;
+mod evaluator;
+mod jobs;
+mod measured;
+#[cfg(test)]
+mod tests;
+
+pub use self::condition::Condition;
+use self::condition::RuleInput;
+pub use self::evaluator::BuiltinEvaluator;
+use crate::model::time::Millis;
+
+/// A built-in rule.
+#[derive(Debug, Clone, Copy)]
+pub struct BuiltinRule {
+    /// The `alertname` of its alerts.
+    pub name: &'static str,
+    /// `page` or `warning`.
+    pub severity: &'static str,
+    /// How long a condition has to hold before it fires, like `for`.
+    pub hold: Millis,
+    /// When it fires.
+    pub about: &'static str,
+    pub on_by_default: bool,
+    source: RuleSource,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum RuleSource {
+    State(fn(&RuleInput) -> Vec<Condition>),
+    Remote(RemoteCheck),
+}
+
+/// A check that needs answers of other servers.
+#[derive(Debug, Clone, Copy)]
+enum RemoteCheck {
+    Servers,
+    Disks,
+    Certificates,
+    Proxies,
+}
+
+const fn warning(
+    name: &'static str,
+    hold_secs: u64,
+    source: RuleSource,
+    about: &'static str,
+) -> BuiltinRule {
+    let hold = Millis::from_secs(hold_secs);
+    BuiltinRule { name, severity: "warning", hold, about, on_by_default: true, source }
+}
+
+const fn page(
+    name: &'static str,
+    hold_secs: u64,
+    source: RuleSource,
+    about: &'static str,
+) -> BuiltinRule {
+    BuiltinRule { severity: "page", ..warning(name, hold_secs, source, about) }
+}
+
+/// All built-in rules.
+pub const RULES: &[BuiltinRule] = {
+    use RuleSource::{Remote, State};
+    &[
+        page("NodeLost", 0, State(cluster::lost_nodes), "a node is lost"),
+        page("ServerDown", 20, Remote(RemoteCheck::Servers), "a server does not answer the leader"),
+        page(
+            "CrashLoop",
+            0,
+            State(jobs::crash_loops),
+            "a replica has failed 3 times in 10 minutes",
+        ),
+        warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
+        page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
+        warning("ReplicasUnplaced", 60, State(jobs::unplaced), "no node can take a replica"),
+        warning(
+            "DeploymentStuck",
+            30,
+            State(jobs::stuck_deployments),
+            "a deployment is past its deadline, or has failed without a revert",
+        ),
+        warning("ScheduledRunFailed", 0, State(jobs::failed_runs), "a scheduled run has failed"),
+        warning(
+            "ScheduledRunMissed",
+            300,
+            State(jobs::missed_runs),
+            "a scheduled run was skipped, or waits for an earlier one",
+        ),
+        page(
+            "ProxyErrors",
+            30,
+            Remote(RemoteCheck::Proxies),
+            "5% of a job's responses in 5 minutes, and at least 10, are 5xx",
+        ),
+        warning("QuotaReached", 60, State(cluster::reached_quotas), "a project's quota is used up"),
+        page(
+            "DiskFillingUp",
+            120,
+            Remote(RemoteCheck::Disks),
+            "a disk of a node or server is almost full, or will be full within 12 hours",
+        ),
+        warning(
+            "CertificateExpiring",
+            0,
+            Remote(RemoteCheck::Certificates),
+            "a certificate expires within 14 days",
+        ),
+        warning(
+            "CertificateOrderFailing",
+            0,
+            State(cluster::failing_orders),
+            "an ACME order has failed 3 times in a row",
+        ),
+        warning(
+            "MigrationStalled",
+            30,
+            State(cluster::stalled_migrations),
+            "a migration from ZooKeeper has stopped, or has had no contact for a minute",
+        ),
+        warning(
+            "SnapshotOld",
+            7200,
+            State(cluster::old_snapshot),
+            "no snapshot was saved for a day",
+        ),
+        BuiltinRule {
+            on_by_default: false,
+            ..warning("Anomaly", 0, State(jobs::anomalies), "a service has an ongoing anomaly")
+        },
+    ]
+};

@@ -1,0 +1,323 @@
+//! Rules on jobs, their deployments and their runs. A job has at most one alert of each failure.
+
+use std::sync::Arc;
+
+use super::condition::{Condition, RuleInput, full_name};
+use crate::limits::INCIDENT_QUIET_MS;
+use crate::model::allocation::{AllocStatus, Allocation, TaskState};
+use crate::model::deployment::DeploymentStatus;
+use crate::model::expression::Value;
+use crate::model::incident::TaskFailure;
+use crate::model::job::{JobKind, UpdateStrategy};
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::NodeState;
+use crate::model::run::{RunId, RunStatus};
+use crate::model::time::Millis;
+use crate::planner::dependencies::waits_for;
+use crate::planner::progress::progress;
+use crate::planner::{PlanInputs, PlanScope, desired_replicas, plan};
+use crate::series::names::{INSTANCE, REPLICA};
+use crate::state::projects::PlacementBlock;
+use crate::state::runs::Run;
+use crate::state::{Job, State};
+use crate::view::anomaly;
+use crate::view::reason::Render as _;
+
+/// A crash loop is this number of failures of one replica within `LOOP_WINDOW`.
+const LOOP_FAILURES: usize = 3;
+const LOOP_WINDOW: Millis = Millis::from_secs(600);
+/// The time without a failure after which a crash loop can be over.
+const LOOP_QUIET: Millis = Millis::from_secs(300);
+/// How long a replica of a failing job has to be ready to count, since each restart is for a moment.
+const STABLE_AFTER: Millis = Millis::from_secs(30);
+
+fn is_long_running(job: &Job) -> bool {
+    matches!(job.spec().kind, JobKind::Service { replicas: 1.. } | JobKind::System)
+}
+
+fn is_lost(state: &State, node: &NodeName) -> bool {
+    state.node(node).is_some_and(|node| node.state == NodeState::Lost)
+}
+
+fn is_stable(input: &RuleInput, alloc: &Allocation) -> bool {
+    alloc.available() && input.now.since(alloc.ready_since) >= STABLE_AFTER
+}
+
+/// A failure on `node`. Another label would be another alert, so one that fires keeps its node when
+/// the replica is rescheduled, unless the loss of that node would hide failures elsewhere.
+fn failure_on(input: &RuleInput, id: &JobId, node: &NodeName) -> Condition {
+    let first = input.firing_for(id).and_then(|one| one.label(INSTANCE).parse::<NodeName>().ok());
+    let first = first.filter(|first| !is_lost(&input.state, first));
+    Condition::of_job(id).with(INSTANCE, first.as_ref().unwrap_or(node).as_str())
+}
+
+/// A lack of replicas, with the lost node that has caused it, if one has.
+fn shortage(input: &RuleInput, id: &JobId) -> Condition {
+    let state = &*input.state;
+    let began_before = input.firing_for(id).is_some_and(|one| one.label(INSTANCE).is_empty());
+    let lost = state.allocs_of(id).find(|alloc| {
+        !began_before
+            && (alloc.status == AllocStatus::Lost || alloc.disconnected_at.is_some())
+            && is_lost(state, &alloc.node)
+            && state
+                .newest_of(id)
+                .find(|other| other.index == alloc.index)
+                .is_some_and(|newest| newest.id == alloc.id)
+    });
+    Condition::of_job(id).with(INSTANCE, lost.map_or("", |alloc| alloc.node.as_str()))
+}
+
+/// The failures of the same replica and version in the window up to `last`, over all placements.
+fn recent_failures(state: &State, id: &JobId, job: &Job, last: &TaskFailure) -> usize {
+    let from = last.at - LOOP_WINDOW;
+    let count = |task: &TaskState| match &task.exits {
+        Some(exits) => exits.last.iter().filter(|exit| exit.failed && exit.at >= from).count(),
+        // Agents of release 0.2.0 list no exits.
+        None => task.restarts as usize,
+    };
+    state
+        .allocs_of(id)
+        .filter(|alloc| alloc.index == last.index && job.runs_alike(alloc.version, last.version))
+        .filter_map(|alloc| alloc.tasks.get(&last.task))
+        .map(count)
+        .sum()
+}
+
+pub(super) fn crash_loops(input: &RuleInput) -> Vec<Condition> {
+    let state = &*input.state;
+    input.each_job(&|id, job| {
+        let incident = job.ongoing_incident(input.now).filter(|_| is_long_running(job))?;
+        let last = &incident.last;
+        let is_in_use = job.runs_current(last.version)
+            || state.alloc(last.alloc).is_some_and(|alloc| alloc.is_active());
+        let is_recent = input.now.since(incident.reported_at) < LOOP_QUIET;
+        let loops = if input.firing_for(id).is_some() {
+            is_recent || !state.live_in(id, last.index).any(|alloc| is_stable(input, alloc))
+        } else {
+            is_recent && recent_failures(state, id, job, last) >= LOOP_FAILURES
+        };
+        (loops && is_in_use).then(|| {
+            failure_on(input, id, &last.node).describe(
+                &format!("{id} is in a crash loop: {}", last.reason),
+                "Read its last output, then fix the job or roll it back",
+                &format!("orch logs {} --all --tail 20", full_name(id)),
+            )
+        })
+    })
+}
+
+pub(super) fn oom_kills(input: &RuleInput) -> Vec<Condition> {
+    let was_killed =
+        |task: &TaskState| task.exits.as_ref().map_or(task.oom_killed, |exits| exits.oom_kills > 0);
+    input.each_job(&|id, job| {
+        job.failures.as_ref().filter(|history| history.oom_kills > 0)?;
+        // A workflow has no incidents.
+        let is_workflow = job.spec().kind == JobKind::Workflow;
+        if !is_workflow {
+            job.incidents().next().filter(|one| one.oom_kills > 0 && one.is_ongoing(input.now))?;
+        }
+        let killed = input.state.newest_of(id).find(|alloc| {
+            (!is_workflow || input.now.since(alloc.changed_at) < Millis(INCIDENT_QUIET_MS))
+                && alloc.tasks.values().any(was_killed)
+                && (alloc.is_active() || job.runs_current(alloc.version))
+        })?;
+        Some(failure_on(input, id, &killed.node).describe(
+            &format!("a task of {id} was killed: out of memory"),
+            "Raise resources.memory in the job file, or find the leak",
+            &format!("orch status {}", full_name(id)),
+        ))
+    })
+}
+
+/// Whether a job is starting for the first time, or after a stop, and still within its deadline.
+fn is_starting(input: &RuleInput, id: &JobId, job: &Job) -> bool {
+    let state = &*input.state;
+    let is_first = |alloc: &Arc<Allocation>| {
+        let previous = alloc.previous.and_then(|previous| state.alloc(previous));
+        previous.is_none_or(|previous| previous.status == AllocStatus::Stopped)
+            && !alloc.ready
+            && alloc.ready_since <= alloc.created_at
+            && alloc.restarts() == 0
+            && input.now.since(alloc.created_at) < job.spec().update.deadline
+    };
+    (job.stable.is_none() && state.latest_deployment(job).is_some_and(|first| first.active()))
+        || state.live_of(id).any(is_first)
+        || waits_for(state, job).is_some()
+}
+
+pub(super) fn down(input: &RuleInput) -> Vec<Condition> {
+    let state = &*input.state;
+    input.each_job(&|id, job| {
+        let is_firing = input.firing_for(id).is_some();
+        let is_failing = is_firing && job.ongoing_incident(input.now).is_some();
+        let is_up =
+            |alloc: &Arc<Allocation>| alloc.available() && (!is_failing || is_stable(input, alloc));
+        let is_fine = !is_long_running(job)
+            || state.live_of(id).any(is_up)
+            || state.newest_of(id).next().is_some_and(|last| last.status == AllocStatus::Complete)
+            || (!is_firing && is_starting(input, id, job))
+            || desired_replicas(state, job) == 0;
+        (!is_fine).then(|| {
+            shortage(input, id).describe(
+                &format!("{id} is down: no replica is ready"),
+                "Check why its replicas fail, are unplaced or don't pass their checks",
+                &format!("orch status {}", full_name(id)),
+            )
+        })
+    })
+}
+
+/// What keeps the project of a service from placing a replica that is missing.
+pub(super) fn project_block(state: &State, id: &JobId, job: &Job) -> Option<PlacementBlock> {
+    let JobKind::Service { .. } = job.spec().kind else { return None };
+    let held = state.projects().held(&id.project);
+    let block = state.placement_block(&id.project, held, job.spec().reserved())?;
+    (state.live_of(id).count() < job.replicas() as usize).then_some(block)
+}
+
+pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
+    let state = &*input.state;
+    let mut scope = PlanScope::default();
+    for (id, job) in state.jobs().filter(|(_, job)| job.active()) {
+        // Batch work normally waits for the capacity that its own tasks use.
+        let is_idle = || state.live_of(id).next().is_none();
+        let may_wait = match job.spec().kind {
+            JobKind::Service { .. } => {
+                !state.is_steady(id, job) && project_block(state, id, job).is_none()
+            }
+            JobKind::System => state.live_of(id).count() < desired_replicas(state, job) as usize,
+            JobKind::Batch { .. } => is_idle(),
+            JobKind::Workflow => state.runs().ready(id).next().is_some() && is_idle(),
+        };
+        if may_wait && input.is_watched(id, job) && waits_for(state, job).is_none() {
+            scope.jobs.insert(id.clone());
+        }
+    }
+    if scope.jobs.is_empty() {
+        return Vec::new();
+    }
+    let planned = plan(state, &PlanInputs { now: input.now, ..PlanInputs::default() }, &scope);
+    if planned.only_nodes {
+        return input.firing.clone();
+    }
+    let waiting = planned.unplaced.iter().filter(|(id, _)| scope.jobs.contains(*id));
+    waiting
+        .map(|(id, unplaced)| {
+            let why = unplaced.refusals.most_frequent().map(|why| format!(": {why}"));
+            shortage(input, id).describe(
+                &format!("{id} has unplaced replicas{}", why.unwrap_or_default()),
+                "Add a node, or lower the job's resources or constraints",
+                &format!("orch status {}", full_name(id)),
+            )
+        })
+        .collect()
+}
+
+pub(super) fn stuck_deployments(input: &RuleInput) -> Vec<Condition> {
+    let state = &*input.state;
+    input.each_job(&|id, job| {
+        let deployment = state.latest_deployment(job)?;
+        let problem = match deployment.status {
+            // After a revert, the latest deployment is the one that reverts.
+            DeploymentStatus::Failed => {
+                if matches!(deployment.reason.code(), Some("aborted" | "marathon_cancelled")) {
+                    return None;
+                }
+                format!("has failed: {}", deployment.reason.sentence())
+            }
+            DeploymentStatus::Running => {
+                let update = &job.spec().update;
+                let resumed = state.projects().get(&id.project).map(|own| own.state_since);
+                let since = resumed.max(deployment.promoted_at).unwrap_or_default();
+                if input.now
+                    < since.max(deployment.progress_at) + update.min_healthy + update.deadline
+                {
+                    return None;
+                }
+                let report = progress(state, input.now, job, deployment);
+                let is_unpromoted = update.strategy != UpdateStrategy::Rolling
+                    && deployment.from.is_some()
+                    && deployment.promoted_at.is_none();
+                let wanted = if is_unpromoted { state.set_size(job) } else { report.wanted };
+                let wait = report.waits.filter(|_| report.ready < wanted)?;
+                format!("is stuck, waiting for {}", wait.what)
+            }
+            _ => return None,
+        };
+        is_long_running(job).then(|| {
+            shortage(input, id).describe(
+                &format!("deployment {} of {id} {problem}", deployment.id),
+                "Fix what it waits for, submit a working version, or roll back",
+                &format!("orch deploy status {}", full_name(id)),
+            )
+        })
+    })
+}
+
+fn has_active_schedule(state: &State, id: &JobId, job: &Job) -> bool {
+    job.spec().workflow.as_ref().is_some_and(|workflow| workflow.schedules().next().is_some())
+        && state.runs().workflow_state(id).is_some_and(|workflow| !workflow.paused)
+}
+
+fn is_scheduled(run: &Run) -> bool {
+    matches!(run.trigger.get("kind"), Some(Value::Text(kind)) if kind == "schedule")
+}
+
+pub(super) fn failed_runs(input: &RuleInput) -> Vec<Condition> {
+    input.each_job(&|id, job| {
+        if !has_active_schedule(&input.state, id, job) {
+            return None;
+        }
+        let last = input.state.runs().of(id).rfind(|run| {
+            run.status == RunStatus::Succeeded
+                || (run.status == RunStatus::Failed && is_scheduled(run))
+        })?;
+        (last.status == RunStatus::Failed).then(|| {
+            Condition::of_job(id).describe(
+                &format!("scheduled run {} has failed: {}", last.id, last.reason.sentence()),
+                "Fix the cause, then retry the run or start a new one",
+                &format!("orch runs status {}.{}", full_name(id), last.id.number),
+            )
+        })
+    })
+}
+
+pub(super) fn missed_runs(input: &RuleInput) -> Vec<Condition> {
+    let runs = input.state.runs();
+    input.each_job(&|id, job| {
+        if !has_active_schedule(&input.state, id, job) {
+            return None;
+        }
+        let workflow = runs.workflow_state(id)?;
+        let summary = if let Some(at) = workflow.missed {
+            format!("{id} has missed its run of {}", at.to_rfc3339())
+        } else {
+            let newest = runs.get(&RunId { job: id.clone(), number: workflow.last });
+            newest.filter(|run| run.status == RunStatus::Queued && is_scheduled(run))?;
+            format!("a scheduled run of {id} waits for an earlier run")
+        };
+        Some(Condition::of_job(id).describe(
+            &summary,
+            "Cancel an earlier run that hangs, or start the missed one",
+            &format!("orch runs {}", full_name(id)),
+        ))
+    })
+}
+
+pub(super) fn anomalies(input: &RuleInput) -> Vec<Condition> {
+    let state = &*input.state;
+    let mut found = Vec::new();
+    for one in state.anomalies().ongoing() {
+        let id = &one.job;
+        if state.job(id).is_some_and(|job| input.is_watched(id, job)) {
+            let replica = one.replica.map(|index| index.to_string()).unwrap_or_default();
+            let subject = Condition::of_job(id).with("signal", one.signal.as_str());
+            found.push(subject.with(REPLICA, &replica).describe(
+                &anomaly::sentence(one),
+                "Compare it with the job's last deployment and its traffic",
+                &format!("orch top {} --since 1h", full_name(id)),
+            ));
+        }
+    }
+    found
+}

@@ -1,0 +1,124 @@
+//! The rules on the cluster.
+
+use super::super::cluster::expiring_hosts;
+use super::*;
+use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
+use crate::model::project::SettingsPatch;
+use crate::model::quota::Measure;
+use crate::state::certificates::CertificateChange;
+use crate::state::znodes::ZkImportStep;
+
+#[test]
+fn a_node_is_lost_unless_it_left_or_was_drained() {
+    let mut s = Scenario::new(&["n1", "n2", "n3"]);
+    for (name, state) in [("n2", NodeState::Left), ("n3", NodeState::Lost)] {
+        s.apply(Command::DrainNode { node: name.parse().unwrap(), deadline: None });
+        s.wait(1);
+        s.set_node(name, state);
+        s.all_quiet();
+    }
+    s.set_node("n1", NodeState::Lost);
+    assert_eq!(s.fires("NodeLost").annotations["command"], "orch node status n1");
+    s.register("n1");
+    s.all_quiet();
+    for _ in 0..5 {
+        s.set_node("n1", NodeState::Lost);
+        s.fires("NodeLost");
+        s.register("n1");
+    }
+    assert!(s.fires("NodeLost").annotations["summary"].contains("probation"));
+    s.wait(DAY);
+    s.all_quiet();
+}
+
+#[test]
+fn a_quota_is_reached_when_it_is_full_or_refuses_a_replica() {
+    let quota = |gibibytes: u64| {
+        let max = [(Measure::Memory, Some(gibibytes << 30)), (Measure::Gpu, Some(0))].into();
+        ProjectChange::Set(Box::new(SettingsPatch { max, ..SettingsPatch::default() }))
+    };
+    let mut s = Scenario::new(&[]);
+    s.submit("v1", "replicas: 2\nresources: { memory: 2Gi }");
+    s.register("n1");
+    for gibibytes in [3, 4] {
+        s.change_project(quota(gibibytes));
+        s.run();
+        assert_eq!(s.fires("QuotaReached").project, Some(web().project));
+        s.quiet("ReplicasUnplaced");
+    }
+    s.change_project(quota(5));
+    s.all_quiet();
+}
+
+#[test]
+fn a_certificate_in_use_fires_once_it_should_have_been_replaced() {
+    use CertificateOrigin::{Acme, Given};
+    let mut s = Scenario::new(&["n1"]);
+    s.submit(
+        "v1",
+        "replicas: 1\nports: { http: auto }\nexpose: { http: { host: shop.example.com } }",
+    );
+    for (host, origin, age, left, alerts) in [
+        ("shop.example.com", Acme, 80, 10, 1),
+        ("shop.example.com", Acme, 3, 3, 0),
+        ("unused.example.com", Acme, 89, 1, 0),
+        ("own.example.com", Given, 3, 3, 1),
+        ("own.example.com", Given, 0, 90, 0),
+    ] {
+        s.apply(Command::ChangeCertificates(Box::new(CertificateChange::Put(Certificate {
+            hosts: vec![host.parse().unwrap()],
+            chain: vec![RawBytes(vec![1])],
+            sealed_key: RawBytes(vec![1]),
+            origin,
+            valid_from: s.now - Millis::from_secs(age * DAY),
+            valid_until: s.now + Millis::from_secs(left * DAY),
+        }))));
+        assert_eq!(expiring_hosts(&s.state, s.now).len(), alerts, "{host}, {left} days");
+    }
+}
+
+#[test]
+fn an_order_fires_at_its_third_failure() {
+    let mut s = Scenario::new(&[]);
+    for attempts in 1..=3 {
+        s.all_quiet();
+        let (host, reason) = ("shop.example.com".parse().unwrap(), "NXDOMAIN".to_owned());
+        let failure = IssuanceFailure { host, attempts, reason, again_at: s.now };
+        s.apply(Command::ChangeCertificates(Box::new(CertificateChange::Failed(failure))));
+    }
+    assert!(s.fires("CertificateOrderFailing").annotations["summary"].contains("NXDOMAIN"));
+    s.apply(Command::ChangeCertificates(Box::new(CertificateChange::ClearFailures(None))));
+    s.all_quiet();
+}
+
+#[test]
+fn only_a_live_migration_stalls() {
+    let step = |step| Command::ImportZk { name: "move".into(), step: Box::new(step) };
+    for live in [true, false] {
+        let mut s = Scenario::new(&[]);
+        s.apply(step(ZkImportStep::Start { source: "zk1:2181".into(), live, again: false }));
+        s.all_quiet();
+        s.wait(61);
+        assert_eq!(s.conditions("MigrationStalled").len(), usize::from(live));
+        s.apply(step(ZkImportStep::Abort { reason: String::new(), generation: None, open: false }));
+        s.all_quiet();
+    }
+}
+
+#[test]
+fn a_snapshot_is_due_each_day_once_there_are_jobs() {
+    let mut s = Scenario::new(&["n1", "n2"]);
+    s.wait(2 * DAY);
+    s.submit("v1", "replicas: 1");
+    s.run();
+    for summary in ["no snapshot", "the last snapshot"] {
+        s.all_quiet();
+        s.wait(DAY + 1);
+        assert!(s.fires("SnapshotOld").annotations["summary"].starts_with(summary));
+        s.apply(Command::RecordBackup);
+    }
+    let (from, to) = (s.now, s.now + Millis::from_secs(9 * DAY));
+    s.apply(Command::SetTime { from, to });
+    s.now = to;
+    s.all_quiet();
+}

@@ -1,0 +1,223 @@
+//! The rules on jobs.
+
+use super::*;
+use crate::model::allocation::AllocStatus::{Complete, Failed, Running, Starting};
+use crate::model::anomaly::Anomaly;
+use crate::model::reason::Reason;
+use crate::state::anomalies::AnomalyChange;
+
+fn service(nodes: &[&str], keys: &str) -> Scenario {
+    let mut s = Scenario::new(nodes);
+    s.submit("v1", keys);
+    s.run();
+    s.all_quiet();
+    s
+}
+
+#[test]
+fn a_new_cluster_and_a_slow_first_start_are_quiet() {
+    let mut s = Scenario::new(&["n1"]);
+    s.all_quiet();
+    s.submit("v1", "replicas: 2\nupdate: { deadline: 10m }");
+    s.report_all(Starting);
+    s.wait(500);
+    s.all_quiet();
+    s.run();
+    s.wait(30 * DAY);
+    s.all_quiet();
+}
+
+#[test]
+fn a_crash_loop_is_one_alert_across_restarts_and_reschedules() {
+    let mut s = service(&["n1", "n2"], "replicas: 1");
+    for _ in 0..3 {
+        s.quiet("CrashLoop");
+        s.crash(Starting, false);
+    }
+    let first = s.fires("CrashLoop");
+    assert_eq!(first.label("instance"), s.live()[0].node.as_str());
+    s.run();
+    assert_eq!(s.fires("CrashLoop"), first);
+    s.crash(Failed, false);
+    s.wait(330);
+    s.report_all(Running);
+    assert_eq!(s.fires("CrashLoop"), first);
+    s.crash(Starting, false);
+    assert_eq!(s.fires("CrashLoop"), first);
+    s.run();
+    s.wait(300);
+    s.all_quiet();
+}
+
+#[test]
+fn single_restarts_of_many_replicas_are_no_crash_loop() {
+    let mut s = service(&["n1"], "replicas: 3");
+    for _ in 0..4 {
+        s.crash(Running, false);
+        s.all_quiet();
+        s.wait(700);
+    }
+}
+
+#[test]
+fn a_new_version_a_stop_or_a_pause_resolves_failures() {
+    for remedy in 0..3 {
+        let mut s = service(&["n1"], "replicas: 1");
+        (0..3).for_each(|_| s.crash(Starting, true));
+        for name in ["CrashLoop", "OutOfMemory", "JobDown"] {
+            assert_eq!(s.fires(name).project, Some(web().project));
+        }
+        match remedy {
+            0 => s.stop(),
+            1 => s.change_project(ProjectChange::Pause { stop: true }),
+            _ => {
+                s.submit("v2", "replicas: 1");
+                s.run();
+            }
+        }
+        s.all_quiet();
+    }
+}
+
+#[test]
+fn one_kill_for_memory_fires_also_in_a_workflow() {
+    for (keys, status) in [("replicas: 1", Running), ("trigger: { every: 1h }", Failed)] {
+        let mut s = service(&["n1"], keys);
+        s.wait(3600);
+        s.crash(status, true);
+        assert_eq!(s.fires("OutOfMemory").label("instance"), "n1");
+        s.wait(900);
+        s.quiet("OutOfMemory");
+    }
+}
+
+#[test]
+fn a_job_that_is_ready_for_moments_stays_down() {
+    let mut s = service(&["n1"], "replicas: 1");
+    s.crash(Starting, false);
+    assert_eq!(s.fires("JobDown").annotations["command"], "orch status default/web");
+    s.report_all(Running);
+    s.fires("JobDown");
+    s.wait(30);
+    s.quiet("JobDown");
+    s.apply(Command::ScaleJob { job: web(), replicas: 0 });
+    s.wait(60);
+    s.all_quiet();
+}
+
+#[test]
+fn alerts_that_a_lost_node_causes_have_its_name() {
+    let mut s = service(&["n1"], "replicas: 1");
+    s.set_node("n1", NodeState::Lost);
+    for name in ["NodeLost", "JobDown", "ReplicasUnplaced"] {
+        assert_eq!(s.fires(name).label("instance"), "n1", "{name}");
+    }
+    s.register("n2");
+    s.run();
+    s.quiet("JobDown");
+    s.quiet("ReplicasUnplaced");
+    s.crash(Starting, false);
+    assert_eq!(s.fires("JobDown").label("instance"), "");
+}
+
+#[test]
+fn replicas_are_unplaced_until_a_node_joins() {
+    let mut s = Scenario::new(&["n1"]);
+    s.submit("v1", "replicas: 2\nresources: { memory: 6Gi }");
+    assert!(s.fires("ReplicasUnplaced").annotations["summary"].contains("memory"));
+    s.change_project(ProjectChange::Pause { stop: false });
+    s.all_quiet();
+    s.change_project(ProjectChange::Start);
+    s.fires("ReplicasUnplaced");
+    s.register("n2");
+    s.quiet("ReplicasUnplaced");
+}
+
+#[test]
+fn a_deployment_is_stuck_after_its_deadline() {
+    let keys = "replicas: 1\nupdate: { deadline: 5m, auto_revert: false }";
+    let mut s = service(&["n1"], keys);
+    s.submit("v2", keys);
+    s.wait(200);
+    s.quiet("DeploymentStuck");
+    s.now = s.now + Millis::from_secs(200);
+    assert!(s.fires("DeploymentStuck").annotations["summary"].contains("is stuck"));
+    s.wait(0);
+    assert!(s.fires("DeploymentStuck").annotations["summary"].contains("has failed"));
+    s.submit("v3", keys);
+    s.quiet("DeploymentStuck");
+}
+
+#[test]
+fn a_deployment_that_waits_for_promotion_or_was_aborted_is_not_stuck() {
+    let keys = "replicas: 2\nupdate: { canary: 1, promote: manual }";
+    let mut s = service(&["n1"], keys);
+    s.submit("v2", keys);
+    s.run();
+    s.wait(DAY);
+    s.all_quiet();
+    let deployment = s.state.deployments().find(|one| one.active()).unwrap().id;
+    s.apply(Command::FailDeployment { deployment, reason: Reason::Aborted, revert: false });
+    s.all_quiet();
+}
+
+#[test]
+fn a_later_success_resolves_failed_runs() {
+    let mut s = service(&["n1"], "trigger: { every: 1h }");
+    for number in 1..=2 {
+        s.wait(3600);
+        s.crash(Failed, false);
+        let command = format!("orch runs status default/web.{number}");
+        assert_eq!(s.fires("ScheduledRunFailed").annotations["command"], command);
+    }
+    s.wait(3600);
+    s.fires("ScheduledRunFailed");
+    s.report_all(Complete);
+    s.all_quiet();
+}
+
+#[test]
+fn a_run_is_missed_in_an_outage_and_not_in_a_pause() {
+    let mut s = Scenario::new(&["n1"]);
+    s.submit("v1", "trigger: { every: 1h, missed: none }");
+    s.change_project(ProjectChange::Pause { stop: false });
+    s.wait(5400);
+    s.change_project(ProjectChange::Start);
+    s.wait(0);
+    s.all_quiet();
+    s.wait(3600);
+    assert!(s.fires("ScheduledRunMissed").annotations["summary"].contains("T02:00:00"));
+    s.wait(1800);
+    s.all_quiet();
+}
+
+#[test]
+fn a_run_is_missed_behind_one_that_hangs() {
+    for overlap in ["skip", "queue"] {
+        let mut s = service(&["n1"], &format!("trigger: {{ every: 1h, overlap: {overlap} }}"));
+        s.wait(3600);
+        s.run();
+        s.all_quiet();
+        s.wait(3600);
+        s.fires("ScheduledRunMissed");
+        s.report_all(Complete);
+        s.wait(if overlap == "skip" { 3600 } else { 0 });
+        s.all_quiet();
+    }
+}
+
+#[test]
+fn an_anomaly_fires_until_it_ends_or_its_job_stops() {
+    let mut s = service(&["n1"], "replicas: 2");
+    let record = |index, ended_at| {
+        let anomaly = Anomaly { ended_at, ..Anomaly::example(web(), index) };
+        Command::from(AnomalyChange(vec![Arc::new(anomaly)]))
+    };
+    s.apply(record(0, None));
+    assert_eq!(s.fires("Anomaly").label("signal"), "cpu");
+    s.apply(record(0, Some(s.now)));
+    s.all_quiet();
+    s.apply(record(1, None));
+    s.stop();
+    s.all_quiet();
+}

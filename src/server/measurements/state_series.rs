@@ -1,0 +1,174 @@
+//! Series that each server derives from the state: nodes, allocations, reservations, replicas, runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::model::allocation::{Allocation, Desired};
+use crate::model::job::JobKind;
+use crate::model::name::JobId;
+use crate::model::run::{RunId, RunStatus};
+use crate::model::time::{Millis, Timestamp};
+use crate::planner::desired_replicas;
+use crate::series::names::{
+    ALLOCATION, INSTANCE, JOB, JOB_DESIRED, JOB_LAST_SUCCESS, JOB_OOM_KILLS, JOB_READY,
+    JOB_RESTARTS, JOB_RUN_SECONDS, JOB_RUNS, JOB_RUNS_CREATED, JOB_STEP_SECONDS, JOB_STEPS, NAME,
+    NODE, PROJECT, REPLICA, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY,
+};
+use crate::series::{GRID_MS, SampleBatch, SampleGroup};
+use crate::state::{Job, State};
+
+/// Allocations in one batch.
+const ALLOCATIONS_PER_BATCH: usize = 5000;
+/// Jobs in one batch of `progress_series`.
+const JOBS_PER_BATCH: usize = 200;
+/// The newest runs of a job, whose outcomes are counted.
+const RECENT_RUNS: usize = 20;
+/// The steps of a workflow that have a series of their duration.
+const TIMED_STEPS: usize = 50;
+
+/// All series at the point `at` of the grid, which is the cluster time `now`.
+pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
+    let mut batches = info_series(state, at);
+    batches.extend(job_series(state, at, now));
+    let mut groups =
+        state.jobs().filter_map(|(id, job)| progress_series(state, id, job)).peekable();
+    while groups.peek().is_some() {
+        let groups = groups.by_ref().take(JOBS_PER_BATCH).collect();
+        batches.push(SampleBatch { at, groups, ..SampleBatch::default() });
+    }
+    batches
+}
+
+/// The replicas or runs of a job that is not stopped.
+fn progress_series(state: &State, id: &JobId, job: &Job) -> Option<SampleGroup> {
+    if !job.active() || matches!(job.spec().kind, JobKind::Batch { .. }) {
+        return None;
+    }
+    let mut group =
+        SampleGroup::new([(PROJECT, id.project.to_string()), (JOB, id.name.to_string())]);
+    if job.spec().kind == JobKind::Workflow {
+        add_runs(&mut group, state, id);
+    } else {
+        let ready = state.live_of(id).filter(|alloc| alloc.available());
+        let mut ready: Vec<u32> = ready.map(|alloc| alloc.index).collect();
+        ready.dedup();
+        group.add(JOB_DESIRED, f64::from(desired_replicas(state, job)));
+        group.add(JOB_READY, ready.len() as f64);
+    }
+    Some(group)
+}
+
+fn add_runs(group: &mut SampleGroup, state: &State, id: &JobId) {
+    use RunStatus::{Cancelled, Failed, Queued, Running, Succeeded};
+    let runs = state.runs();
+    let get = |number| runs.get(&RunId { job: id.clone(), number });
+    let active: Vec<_> = runs.active_of(id).into_iter().filter_map(get).collect();
+    let ended: Vec<_> = runs.of(id).rev().take(RECENT_RUNS).filter(|run| !run.active()).collect();
+    group.add(JOB_RUNS_CREATED, f64::from(runs.workflow_state(id).map_or(0, |own| own.last)));
+    // Zeros too: a series that ends keeps its last value for a minute.
+    for status in [Queued, Running, Succeeded, Failed, Cancelled] {
+        let count = active.iter().chain(&ended).filter(|run| run.status == status).count();
+        group.add_with(JOB_RUNS, [("state", status.as_str())], count as f64);
+    }
+    let current = active.iter().chain(ended.first().filter(|_| active.is_empty()));
+    let steps: Vec<_> = current.flat_map(|run| &run.steps).map(|step| step.status).collect();
+    for name in
+        "pending queued running retrying waiting succeeded failed skipped cancelled".split(' ')
+    {
+        let count = steps.iter().filter(|status| status.as_str() == name).count();
+        group.add_with(JOB_STEPS, [("state", name)], count as f64);
+    }
+    let success = runs.of(id).rfind(|run| run.status == Succeeded).and_then(|run| run.ended_at);
+    group.add(JOB_LAST_SUCCESS, success.unwrap_or_default().0 as f64 / 1000.0);
+    let Some(last) = runs.of(id).rfind(|run| !run.active()) else { return };
+    let seconds =
+        |from: Option<Timestamp>, to: Option<Timestamp>| Some(to?.since(from?).0 as f64 / 1000.0);
+    if let Some(seconds) = seconds(last.started_at, last.ended_at) {
+        group.add(JOB_RUN_SECONDS, seconds);
+    }
+    for (spec, step) in last.workflow.steps.iter().zip(&last.steps).take(TIMED_STEPS) {
+        if let Some(seconds) = seconds(step.began_at, step.ended_at) {
+            group.add_with(JOB_STEP_SECONDS, [("step", spec.name.as_str())], seconds);
+        }
+    }
+}
+
+/// The nodes and allocations of the state, as info series with the value 1.
+fn info_series(state: &State, at: i64) -> Vec<SampleBatch> {
+    let node = |node: &Arc<crate::model::node::Node>| {
+        let labels = [(INSTANCE, node.name.to_string()), ("state", node.state.as_str().to_owned())];
+        let mut group = SampleGroup::new(labels);
+        group.add(NODE, 1.0);
+        group
+    };
+    let nodes =
+        SampleBatch { at, groups: state.nodes().map(node).collect(), ..SampleBatch::default() };
+    // Also what has ended since the last time, so that nothing is left out that lived shorter.
+    let before = state.stamp().at - Millis(2 * GRID_MS.unsigned_abs());
+    let is_new = |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
+    let live: Vec<_> = state.allocs().filter(is_new).collect();
+    let allocations = live.chunks(ALLOCATIONS_PER_BATCH).map(|allocs| {
+        let groups = allocs.iter().map(|alloc| allocation(alloc)).collect();
+        SampleBatch { at, groups, ..SampleBatch::default() }
+    });
+    std::iter::once(nodes).chain(allocations).collect()
+}
+
+/// The average reservation of each job since the last point of the grid, up to the cluster time
+/// `now`, so that shorter runs count too; and its failures.
+fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
+    let from = now - Millis(GRID_MS.unsigned_abs());
+    let mut jobs: BTreeMap<&JobId, [f64; 3]> = BTreeMap::new();
+    // The counters continue while a replica waits to be rescheduled.
+    jobs.extend(
+        state
+            .jobs()
+            .filter(|(_, job)| job.ongoing_incident(now).is_some())
+            .map(|(id, _)| (id, [0.0; 3])),
+    );
+    for alloc in state.allocs() {
+        let end = if alloc.ended() { alloc.changed_at } else { now };
+        let part = end.since(alloc.created_at.max(from)).0 as f64 / GRID_MS as f64;
+        if part > 0.0 {
+            let (sum, one) = (jobs.entry(&alloc.job).or_default(), alloc.reserved);
+            sum[0] += part * one.cpu_milli as f64 / 1000.0;
+            sum[1] += part * one.memory as f64;
+            sum[2] += part * f64::from(one.gpu);
+        }
+    }
+    let group = |(id, sums): &(&JobId, [f64; 3])| {
+        let mut group =
+            SampleGroup::new([(PROJECT, id.project.to_string()), (JOB, id.name.to_string())]);
+        let each = [RESERVED_CPU, RESERVED_MEMORY, RESERVED_GPUS].into_iter().zip(sums);
+        each.filter(|(_, sum)| **sum > 0.0).for_each(|(name, sum)| group.add(name, *sum));
+        let failures = state.job(id).and_then(|job| job.failures.as_ref());
+        group.add(JOB_RESTARTS, failures.map_or(0, |all| all.restarts) as f64);
+        group.add(JOB_OOM_KILLS, failures.map_or(0, |all| all.oom_kills) as f64);
+        group
+    };
+    let jobs: Vec<_> = jobs.into_iter().collect();
+    let batch = |jobs: &[_]| SampleBatch {
+        at,
+        groups: jobs.iter().map(group).collect(),
+        ..SampleBatch::default()
+    };
+    jobs.chunks(ALLOCATIONS_PER_BATCH).map(batch).collect()
+}
+
+fn allocation(alloc: &Allocation) -> SampleGroup {
+    let stopping = matches!(alloc.desired, Desired::Stop(_)) && !alloc.ended();
+    let state = if stopping { "stopping" } else { alloc.status.as_str() };
+    let (project, job) = (&alloc.job.project, &alloc.job.name);
+    let mut group = SampleGroup::new([
+        (INSTANCE, alloc.node.to_string()),
+        (NAME, format!("{project}/{job}.{}", alloc.index)),
+        (PROJECT, project.to_string()),
+        (JOB, job.to_string()),
+        (REPLICA, alloc.index.to_string()),
+        ("allocation", alloc.id.to_string()),
+        ("version", alloc.version.to_string()),
+        ("state", state.to_owned()),
+    ]);
+    group.add(ALLOCATION, 1.0);
+    group
+}
