@@ -128,16 +128,17 @@ need_zookeeper() {
   fail 'ZooKeeper is missing' 'Run as root:  apt-get install --no-install-recommends zookeeper'
 }
 
-# Only the program: the service that its package starts would listen on all addresses.
-need_node_exporter() {
-  has prometheus-node-exporter && return 0
-  need prometheus-node-exporter prometheus-node-exporter
+# need_without_service NAME : only the program; the service that its package starts would listen on
+# all addresses.
+need_without_service() {
+  has "$1" && return 0
+  need "$1" "$1"
   if [ -d /run/systemd/system ]; then
-    as_root systemctl -q disable --now prometheus-node-exporter
+    as_root systemctl -q disable --now "$1"
   else
-    as_root invoke-rc.d --quiet prometheus-node-exporter stop &&
-      as_root update-rc.d prometheus-node-exporter disable
-  fi || note 'the service prometheus-node-exporter could not be disabled; the tests do not need it'
+    as_root invoke-rc.d --quiet "$1" stop &&
+      as_root update-rc.d "$1" disable
+  fi || note "the service $1 could not be disabled; the tests do not need it"
 }
 
 # Curator, and a Java that runs source files.

@@ -59,6 +59,7 @@ mod live;
 mod logs;
 mod marathon;
 mod nodes;
+mod notifications;
 mod one_off;
 mod page;
 mod openapi;
@@ -121,6 +122,7 @@ const RESOURCES: &[permissions::Resources] = &[
     logs::RESOURCES,
     marathon::RESOURCES,
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
+    notifications::RESOURCES,
     projects::RESOURCES,
     &[proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
     runs::RESOURCES,

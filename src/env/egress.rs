@@ -4,6 +4,7 @@
 //! Start at [`EgressClient`].
 
 mod addresses;
+mod mail;
 mod message;
 mod os;
 
@@ -15,6 +16,7 @@ use futures::future::BoxFuture;
 pub use reqwest::{StatusCode, Url, header};
 
 pub use self::addresses::{FORBIDDEN, Loopback, is_forbidden};
+pub use self::mail::{Mail, MailEncryption, is_mail_address};
 pub use self::message::{EgressError, EgressRequest, EgressResponse};
 pub(crate) use self::os::OsEgress;
 
@@ -26,6 +28,9 @@ pub trait Egress: Send + Sync + Debug {
         client: &'a EgressClient,
         request: EgressRequest,
     ) -> BoxFuture<'a, Result<EgressResponse, EgressError>>;
+
+    /// Returns once the mail server has accepted it. The caller sets the timeout.
+    fn send_mail(&self, mail: Mail, loopback: Loopback) -> BoxFuture<'_, Result<(), EgressError>>;
 }
 
 pub type SharedEgress = Arc<dyn Egress>;

@@ -53,6 +53,7 @@ pub const PAGES: &[Page] = pages![
     "projects"
     "advice"
     "policies"
+    "notifications"
     "networking"
     "load-balancer"
     "route-rules"

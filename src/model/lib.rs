@@ -31,6 +31,7 @@ pub mod log_match;
 pub mod marathon;
 pub mod name;
 pub mod node;
+pub mod notification;
 pub mod options;
 pub mod ownership;
 pub mod pattern;

@@ -119,6 +119,8 @@ names! {
     ServerName;
     /// The name of an API token.
     TokenName;
+    /// The name of a receiver of alerts.
+    ReceiverName;
     /// The name of a policy.
     PolicyName;
     /// The name of a role.
@@ -129,6 +131,13 @@ names! {
 
 impl PolicyName {
     /// A name that sorts before all others.
+    pub fn first() -> Self {
+        Self("0".into())
+    }
+}
+
+impl ReceiverName {
+    /// The name that sorts before all others.
     pub fn first() -> Self {
         Self("0".into())
     }

@@ -151,6 +151,11 @@ impl Server {
         let supervisor = handle.supervisor().clone();
         supervisor.spawn(KeyLoader(vault.clone()));
         supervisor.spawn(server::Webhooks(vault.clone()));
+        supervisor.spawn(server::notifications::Notifier(vault.clone()));
+        supervisor.spawn(server::notifications::NoLeaderAlarm {
+            vault: vault.clone(),
+            leadership: handle.leadership(),
+        });
         supervisor.spawn(zkserver::import::LiveMigration(consensus.clone()));
         let acme = part.acme.filter(|_| signer.is_some());
         if let Some((config, signer)) = acme.clone().zip(signer.clone()) {

@@ -23,6 +23,7 @@ mod handle;
 pub mod issuers;
 mod leader;
 mod measurements;
+pub mod notifications;
 mod outbox;
 mod queries;
 mod policies;

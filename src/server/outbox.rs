@@ -1,5 +1,8 @@
 //! Makes the calls to the outside that the state lists as pending, and proposes each result. A call
 //! stays pending until its result is applied, so it is made at least once, also across leaders.
+//! A kind of call implements [`Outbox`], and delivers its messages with an [`OutboxSender`].
+
+mod sender;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,6 +10,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
+pub(crate) use self::sender::OutboxSender;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{ControllerResult, RunContext};
 use crate::state::{Command, State};
@@ -28,8 +32,13 @@ pub(crate) trait Outbox: Sync {
     /// What a call is about, for errors.
     fn subject(key: &Self::Key) -> String;
 
-    /// Returns the command that records the result, also that of a failure.
-    fn call(&self, key: &Self::Key, input: Self::Input) -> impl Future<Output = Command> + Send;
+    /// Returns the command that records the result, also that of a failure. It may first wait until
+    /// the call is due; none: by then it was no longer pending.
+    fn call(
+        &self,
+        key: &Self::Key,
+        input: Self::Input,
+    ) -> impl Future<Output = Option<Command>> + Send;
 }
 
 /// The loop of a controller on the leader.
@@ -64,7 +73,7 @@ async fn call_and_record<O: Outbox>(
     key: O::Key,
     input: O::Input,
 ) -> O::Key {
-    let command = outbox.call(&key, input).await;
+    let Some(command) = outbox.call(&key, input).await else { return key };
     match consensus.propose(command.into()).await {
         // It is no longer pending when this returns.
         Ok(done) => drop(consensus.views().wait_for(|view| view.applied_index >= done.index).await),

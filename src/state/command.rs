@@ -12,6 +12,7 @@ use super::anomalies::AnomalyChange;
 use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
+use super::notifications::NotificationChange;
 use super::policies::PolicyChange;
 use super::projects::ProjectChange;
 use super::roles::RoleChange;
@@ -344,6 +345,8 @@ pub enum Command {
     },
     /// Records that a snapshot of the whole cluster was saved.
     RecordBackup,
+    /// Changes a receiver or a silence, or records a delivery.
+    ChangeNotifications(Box<NotificationChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -361,6 +364,7 @@ macro_rules! match_command {
             $crate::Command::ChangeSecrets($change) => $each,
             $crate::Command::ChangeRoles($change) => $each,
             $crate::Command::ChangeAnomalies($change) => $each,
+            $crate::Command::ChangeNotifications($change) => $each,
             $($others)*
         }
     };

@@ -34,6 +34,7 @@ mod jobs;
 pub mod marathon;
 mod moves;
 mod nodes;
+pub mod notifications;
 pub mod ownership;
 mod parts;
 pub mod projects;
@@ -82,6 +83,7 @@ macro_rules! with_tables {
             ownership: crate::ownership::OwnershipTable => Ownership,
             anomalies: crate::anomalies::AnomalyTable => Anomaly,
             backups: crate::backups::BackupTable => Backup,
+            notifications: crate::notifications::NotificationTable => Notification,
         }
     };
 }

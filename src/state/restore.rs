@@ -151,7 +151,9 @@ impl ApplyContext<'_> {
             restored.shift_times(self.stamp.at.ahead_of(restored.last.at));
         }
         if let Some(project) = &restored.only_project {
-            return self.restore_project(project, &restored).map(|()| Reply::Done);
+            self.restore_project(project, &restored)?;
+            self.sync_receivers();
+            return Ok(Reply::Done);
         }
         let now: &State = self.state;
         if keep_zk {
@@ -195,6 +197,7 @@ impl ApplyContext<'_> {
         restored.renew_orders(self.stamp.index);
         *self.state = restored;
         self.begin_separation();
+        self.sync_receivers();
         self.emit(Event::Restored);
         Ok(Reply::Done)
     }

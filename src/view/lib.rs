@@ -29,6 +29,7 @@ pub mod marathon;
 pub mod migration;
 pub mod next_step;
 pub mod node;
+pub mod notification;
 pub mod plan;
 pub mod problem;
 pub mod project;

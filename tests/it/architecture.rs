@@ -98,6 +98,7 @@ const SERIALIZED: &[(&str, &[&str])] = &[
 
 /// Licences that dependencies may have. MPL-2.0 is that of imbl, which is used unchanged.
 const LICENCES: &[&str] = &[
+    "0BSD",
     "Apache-2.0",
     "BSD-2-Clause",
     "BSD-3-Clause",

@@ -39,6 +39,7 @@ mod marathon;
 mod membership;
 mod migrate;
 mod network;
+mod notifications;
 mod partition;
 mod podman;
 mod projects;

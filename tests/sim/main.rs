@@ -25,6 +25,7 @@ mod marathon;
 mod migration;
 mod nemesis;
 mod operator;
+mod notifications;
 mod outside;
 mod pipeline;
 mod registers;

@@ -5,7 +5,9 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use orch::env::egress::{Egress, EgressClient, EgressError, EgressRequest, EgressResponse};
+use orch::env::egress::{
+    Egress, EgressClient, EgressError, EgressRequest, EgressResponse, Loopback, Mail,
+};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -62,5 +64,9 @@ impl Egress for Outside {
             let response = http::Response::builder().status(if is_accepted { 200 } else { 503 });
             Ok(EgressResponse::new(response.body("").unwrap()))
         })
+    }
+
+    fn send_mail(&self, _: Mail, _: Loopback) -> BoxFuture<'_, Result<(), EgressError>> {
+        panic!("no receiver of the simulation takes mail")
     }
 }

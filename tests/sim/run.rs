@@ -18,6 +18,7 @@ use super::http::Client;
 use super::kernel::{HostId, SimContext, with_context};
 use super::migration::Migration;
 use super::nemesis::Nemesis;
+use super::notifications;
 use super::random::below;
 use super::registers::{self, History};
 use super::restores;
@@ -42,8 +43,9 @@ const MIGRATION_TIMEOUT: Duration = Duration::from_secs(120);
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 34] = [
+pub const EXPECTED: [&str; 35] = [
     "acknowledged writes",
+    "alerts delivered",
     "client cut off",
     "clock",
     "clusters upgraded",
@@ -203,6 +205,9 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     let listeners = start_clients(&mut cluster, "ear", 6, SUBSCRIBERS, |number, net| {
         subscribers::client(number, servers, Client::new(net, access.clone()), received.clone())
     });
+    start_clients(&mut cluster, "pager", 13, 1, |_, net| {
+        notifications::add_receiver(Client::new(net, access.clone()), servers)
+    });
     let mut fleet = Fleet::start(&mut cluster);
     let administrator = Administrator::begin(&mut cluster);
     let mut nemesis = Nemesis::new(&mut cluster);
@@ -240,6 +245,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     clients.into_iter().for_each(|client| cluster.kernel.end(client, false));
     fleet.heal(&mut cluster);
     let happened = fleet.end(&mut cluster);
+    let delivered = notifications::check(&mut cluster);
     cluster
         .until("all that is over to go", EXPIRY_TIMEOUT, |cluster| cluster.has_nothing_to_expire());
     cluster.until("the listeners to hear all events", RECOVERY_TIMEOUT, |cluster| {
@@ -264,6 +270,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     counts.insert("servers upgraded in the calm", upgraded.unwrap_or_default());
     let was_set = cluster.read(|state| state.time_set().index > 0);
     counts.insert("clusters whose time was set", was_set.into());
+    counts.insert("alerts delivered", delivered);
     counts.extend(ledger.counts());
     counts.extend(happened);
     counts.extend(moved);

@@ -11,6 +11,7 @@ pub(crate) mod inspect;
 mod log_stream;
 pub(crate) mod log_text;
 pub(crate) mod logs;
+pub(crate) mod notifications;
 pub(crate) mod port_forward;
 pub(crate) mod ps;
 pub(crate) mod status;

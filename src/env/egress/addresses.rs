@@ -12,7 +12,7 @@ pub enum Loopback {
 }
 
 impl Loopback {
-    fn may_reach(self, address: IpAddr) -> bool {
+    pub(super) fn may_reach(self, address: IpAddr) -> bool {
         may_reach(address) && (self == Self::Allowed || !address.to_canonical().is_loopback())
     }
 }

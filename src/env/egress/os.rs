@@ -10,6 +10,7 @@ use super::addresses::EgressResolver;
 use super::message::Authorization;
 use super::{
     Egress, EgressClient, EgressError, EgressRequest, EgressResponse, EgressRoute, EgressRules,
+    Loopback, Mail,
 };
 use crate::root_cause;
 
@@ -37,6 +38,10 @@ impl Egress for OsEgress {
             *built.timeout_mut() = request.timeout;
             Ok(EgressResponse::new(pool.execute(built).await?))
         })
+    }
+
+    fn send_mail(&self, mail: Mail, loopback: Loopback) -> BoxFuture<'_, Result<(), EgressError>> {
+        Box::pin(super::mail::send(mail, loopback))
     }
 }
 

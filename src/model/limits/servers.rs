@@ -157,6 +157,31 @@ pub const STREAM_KEEP_ALIVE_MS: u64 = 15_000;
 /// Milliseconds for which an endpoint stream collects changes before it sends a new list. Internal.
 pub const ENDPOINTS_GATHER_MS: u64 = 20;
 
+// --- notifications ---
+
+/// Receivers of one project, and those of the cluster itself.
+pub const PROJECT_RECEIVERS_MAX: usize = 16;
+/// Receivers of all projects together.
+pub const RECEIVERS_MAX: usize = 500;
+/// Bytes of the URL or the mail settings of a receiver.
+pub const RECEIVER_DESTINATION_BYTES_MAX: usize = 8 << 10;
+/// Resolved alerts that wait for one receiver; further ones are dropped and counted.
+pub const RECEIVER_RESOLVED_MAX: usize = 10_000;
+/// Silences of one project, and those of the cluster itself.
+pub const PROJECT_SILENCES_MAX: usize = 100;
+/// Silences of all projects together.
+pub const SILENCES_MAX: usize = 1000;
+/// Alerts in one notification; a larger group gets several.
+pub const NOTIFICATION_ALERTS_MAX: usize = 100;
+/// Labels that a receiver or a silence matches or groups by.
+pub const NOTIFICATION_LABELS_MAX: usize = 16;
+/// Bytes of such a label, and of the comment of a silence.
+pub const NOTIFICATION_TEXT_BYTES_MAX: usize = 512;
+/// Duration of a silence, and of the intervals of a receiver.
+pub const NOTIFICATION_DURATION_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
+/// Delay between attempts to reach a failing receiver.
+pub const NOTIFICATION_RETRY_MS_MAX: u64 = 15_000;
+
 // --- DNS, proxies and streams ---
 
 /// Bytes of the copy of all services that an agent keeps.

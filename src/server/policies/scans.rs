@@ -53,12 +53,12 @@ impl Outbox for ScanCalls {
         format!("image {image}")
     }
 
-    async fn call(&self, scan: &Scan, scanner: ImageScanner) -> Command {
+    async fn call(&self, scan: &Scan, scanner: ImageScanner) -> Option<Command> {
         let request = request_scan(&self.0, &scanner, scan);
         let answer = tokio::time::timeout(scanner.timeout.as_duration(), request).await;
         let answer = answer.unwrap_or_else(|_| Err(format!("timed out after {}", scanner.timeout)));
         let judged = PolicyChange::Judge(scan.clone(), verdict(&scanner, &scan.1, answer));
-        Command::ChangeRules(Box::new(judged))
+        Some(Command::ChangeRules(Box::new(judged)))
     }
 }
 

@@ -7,21 +7,17 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::env::egress::{
-    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback,
-};
+use crate::env::egress::EgressError;
 use crate::env::retry::Backoff;
 use crate::model::run::RunId;
 use crate::model::secret::SecretId;
 use crate::model::workflow::WebhookTarget;
-use crate::outbox::{self, Outbox};
+use crate::outbox::{self, Outbox, OutboxSender};
 use crate::secrets::vault::Vault;
 use crate::state::runs::{Run, RunChange};
 use crate::state::{Command, State};
 use crate::view::reason::Render;
 
-/// Timeout of a request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attempts to call a webhook that does not answer.
 const ATTEMPTS: u32 = 5;
 /// The delay after the first failure; doubles each time.
@@ -37,20 +33,14 @@ impl Controller for Webhooks {
 
     async fn run(&mut self, context: &RunContext) -> ControllerResult {
         let consensus = self.0.consensus();
-        let [local, remote] = [Loopback::Allowed, Loopback::Refused].map(|loopback| {
-            let rules = EgressRules::new(EgressRoute::Restricted(loopback));
-            EgressClient::new(&consensus.env().egress, rules)
-        });
-        outbox::run(&WebhookCalls { vault: self.0.clone(), local, remote }, consensus, context)
-            .await
+        let calls = WebhookCalls { vault: self.0.clone(), sender: OutboxSender::new(consensus) };
+        outbox::run(&calls, consensus, context).await
     }
 }
 
 struct WebhookCalls {
     vault: Vault,
-    /// Also reaches the loopback interface.
-    local: EgressClient,
-    remote: EgressClient,
+    sender: OutboxSender,
 }
 
 impl Outbox for WebhookCalls {
@@ -66,16 +56,13 @@ impl Outbox for WebhookCalls {
         id.to_string()
     }
 
-    async fn call(&self, id: &RunId, run: Arc<Run>) -> Command {
-        let is_separated = self.vault.consensus().views().borrow().state.ownership().is_active();
-        let is_local = run.workflow.on_failure.as_ref().is_some_and(WebhookTarget::is_local);
-        let client = if is_separated && !is_local { &self.remote } else { &self.local };
+    async fn call(&self, id: &RunId, run: Arc<Run>) -> Option<Command> {
         let text = match address(&self.vault, &run).await {
-            Ok(url) => deliver(client, &url, &run).await,
+            Ok(url) => deliver(&self.sender, &url, &run).await,
             Err(why) => format!("not told: {why}"),
         };
         tracing::info!(run = %id, "told of its failure: {text}");
-        Command::ChangeRuns(Box::new(RunChange::Told { run: id.clone(), text }))
+        Some(Command::ChangeRuns(Box::new(RunChange::Told { run: id.clone(), text })))
     }
 }
 
@@ -94,7 +81,7 @@ async fn address(vault: &Vault, run: &Run) -> Result<String, String> {
 }
 
 /// Calls the webhook of a run; returns a description of the result.
-async fn deliver(client: &EgressClient, url: &str, run: &Run) -> String {
+async fn deliver(sender: &OutboxSender, url: &str, run: &Run) -> String {
     let id = &run.id;
     let text = format!("{id} failed: {}", run.reason.sentence());
     let body = json!({
@@ -103,17 +90,12 @@ async fn deliver(client: &EgressClient, url: &str, run: &Run) -> String {
         // What chat programs show.
         "text": text,
     });
+    let is_local = run.workflow.on_failure.as_ref().is_some_and(WebhookTarget::is_local);
     let mut last = String::new();
     let mut backoff = Backoff::new(RETRY_DELAY, Duration::MAX);
     for _ in 0..ATTEMPTS {
-        let request = EgressRequest::post(url).body("application/json", body.to_string());
-        match client.send(request.timeout(REQUEST_TIMEOUT)).await {
-            Ok(answer) => {
-                last = format!("the webhook answered {}", answer.status().as_u16());
-                if answer.status().is_success() {
-                    return last;
-                }
-            }
+        match sender.post(url, is_local, body.to_string()).await {
+            Ok(answer) => return answer,
             Err(EgressError::Setup(why)) => return format!("no program can be told: {why}"),
             Err(error @ EgressError::Forbidden) => return format!("not told: {error}"),
             Err(error) => last = error.to_string(),

@@ -16,11 +16,13 @@ use crate::auth::keys::KeyStore;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Consistency, ProposeError, ReadError, View};
 use crate::model::access::KeyId;
+use crate::model::certificate::RawBytes;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::server::Server;
 use crate::net::MemberClient;
 use crate::rpc::v1::ExchangedKeys;
 use crate::rpc::v1::secrets_client::SecretsClient;
+use crate::state::notifications::NotificationChange;
 use crate::state::secrets::{Resealed, SecretChange};
 use crate::state::{Command, Rejected, RejectedCode};
 
@@ -318,8 +320,8 @@ impl Vault {
         Ok(WriteResult { version: number, changed: true })
     }
 
-    /// Reseals all secrets with a new key; returns it, and the number of versions. With `forget`,
-    /// keys that no server has are dropped.
+    /// Reseals all secrets and receivers with a new key; returns it, and the number of versions.
+    /// With `forget`, keys that no server has are dropped.
     ///
     /// # Errors
     /// See [`VaultError`]. Another call completes it.
@@ -344,6 +346,15 @@ impl Vault {
         }
         for keys in keys.chunks(RESEAL_BATCH_SIZE) {
             self.propose(SecretChange::Reseal { keys: keys.to_vec() }).await?;
+        }
+        let queues: Vec<_> = view.state.notifications().queues().cloned().collect();
+        for queue in queues {
+            let (id, from) = (queue.receiver.id.clone(), queue.receiver.sealed.clone());
+            // One that is lost with its key is listed as failing.
+            let Ok(plain) = keyring.open(&id.purpose(), &from.0) else { continue };
+            let to = RawBytes(keyring.seal(&id.purpose(), &plain)?);
+            let command = Command::from(NotificationChange::Reseal(id, from, to));
+            self.consensus.propose(command.into()).await?;
         }
         Ok((first.unwrap_or_default(), keys.len()))
     }

@@ -90,6 +90,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::Continue,
         Command::ResizeJob { spec: super::service("web", 2), if_version: 1, marathon: None },
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
+        crate::notifications::NotificationChange::EndSilence(1).into(),
         Command::ReleaseLayer { id: 1 },
         Command::RecordBackup,
         Command::SetTime { from: Timestamp(2), to: Timestamp(1) },

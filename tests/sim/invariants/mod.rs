@@ -27,6 +27,7 @@ use self::leaders::Leaders;
 use self::zk_import::ImportChecker;
 use super::ensemble::Ensemble;
 use super::machine::SimTask;
+use super::notifications::FiredAlerts;
 
 /// All of them.
 #[derive(Default)]
@@ -35,6 +36,7 @@ pub struct Invariants {
     agreement: Agreement,
     import: ImportChecker,
     jobs: JobHistory,
+    pub alerts: FiredAlerts,
     /// A restore reverts jobs, which their invariants forbid.
     has_restores: bool,
     /// Entries that were checked.
@@ -58,6 +60,7 @@ impl Invariants {
         }
         if !self.has_restores {
             self.jobs.applied(index, state);
+            self.alerts.applied(index, state);
         }
     }
 

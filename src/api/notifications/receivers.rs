@@ -1,0 +1,227 @@
+//! `/v1/receivers`: destinations are sealed by the server that receives them, and never returned.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::request::{check_label_names, check_matchers, duration, owner};
+use crate::context::{Context, Indexed};
+use crate::error::Problem;
+use crate::extract::{IdempotencyKey, JsonBody, NoIdempotencyKey, Params, PathParam};
+use crate::guard::{Caller, ProjectScope};
+use crate::limits::RECEIVER_DESTINATION_BYTES_MAX;
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::certificate::RawBytes;
+use crate::model::name::ReceiverName;
+use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
+use crate::model::privileges::Privilege;
+use crate::model::time::Millis;
+use crate::permissions::{Route, route};
+use crate::projects::change::check_exists;
+use crate::server::notifications::{check_destination, open_destination, send_test};
+use crate::server::secrets::vault::VaultError;
+use crate::state::State as ClusterState;
+use crate::state::notifications::{NotificationChange, ReceiverQueue};
+use crate::view::Page;
+use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
+use crate::view::query::{ProjectRead, WriteHeaders};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_receivers, Read, Alert, List),
+    route!(put_receiver, Write, Alert, Body),
+    route!(remove_receiver, Write, Alert, Body),
+    route!(test_receiver, Write, Alert, Body),
+];
+
+fn row(state: &ClusterState, queue: &ReceiverQueue) -> ReceiverRow {
+    let (receiver, status) = (&queue.receiver, &queue.status);
+    let error = if state.secrets().keys().contains(&receiver.sealed_by()) {
+        (status.failures > 0).then(|| status.error.clone())
+    } else {
+        Some("its destination is lost with the keyring; put the receiver again".to_owned())
+    };
+    let word = match (&error, status.delivered_at) {
+        (Some(_), _) => "failing",
+        (None, Some(_)) => "healthy",
+        (None, None) => "unused",
+    };
+    ReceiverRow {
+        project: receiver.id.project.as_ref().map(ToString::to_string),
+        name: receiver.id.name.to_string(),
+        kind: receiver.kind.as_str().to_owned(),
+        state: word.to_owned(),
+        matchers: receiver.matchers.clone(),
+        group_by: receiver.group_by.clone(),
+        group_wait: receiver.group_wait.to_string(),
+        group_interval: receiver.group_interval.to_string(),
+        repeat_interval: receiver.repeat_interval.to_string(),
+        queued: queue.undelivered() as u64,
+        dropped: status.dropped,
+        delivered_at: status.delivered_at.map(Into::into),
+        failed_at: status.failed_at.map(Into::into),
+        error,
+    }
+}
+
+fn find<'s>(state: &'s ClusterState, id: &ReceiverId) -> Result<&'s Arc<ReceiverQueue>, Problem> {
+    state.notifications().queue(id).ok_or_else(|| Problem::not_found("receiver", id))
+}
+
+/// Receivers with their last delivery and error: those of the cluster first.
+#[utoipa::path(
+    get, path = "/v1/receivers", tag = "alerts", params(ProjectRead),
+    responses((status = 200, body = Page<ReceiverRow>)),
+)]
+pub(super) async fn list_receivers(
+    State(context): State<Context>,
+    Params(query): Params<ProjectRead>,
+    listed: ProjectScope,
+) -> Result<Indexed<Page<ReceiverRow>>, Problem> {
+    let view = context.view(query.consistency).await?;
+    let all = view.state.notifications().queues();
+    let shown = all.filter(|queue| listed.includes_owner(queue.receiver.id.project.as_ref()));
+    let items = shown.map(|queue| row(&view.state, queue)).collect();
+    Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
+}
+
+/// The receiver of a request, without its destination.
+fn parse(id: ReceiverId, put: &PutReceiver) -> Result<Receiver, Problem> {
+    let (kind, is_loopback) = check_destination(&put.destination).map_err(Problem::invalid)?;
+    let is_grouped = !matches!(kind, ReceiverKind::Alertmanager | ReceiverKind::Heartbeat);
+    for (field, is_set, applies) in [
+        ("matchers", !put.matchers.is_empty(), kind != ReceiverKind::Heartbeat),
+        ("group_by", put.group_by.is_some(), is_grouped),
+        ("group_wait", put.group_wait.is_some(), kind != ReceiverKind::Heartbeat),
+        ("group_interval", put.group_interval.is_some(), kind != ReceiverKind::Heartbeat),
+    ] {
+        if is_set && !applies {
+            let kind = kind.as_str();
+            return Err(Problem::invalid(format!("{field} has no effect with {kind}; remove it")));
+        }
+    }
+    let (labels, wait, interval, repeat) = if is_grouped {
+        (vec!["alertname".to_owned(), "project".to_owned()], "5s", "30s", "4h")
+    } else {
+        (Vec::new(), "0s", "0s", "1m")
+    };
+    let group_by = put.group_by.clone().unwrap_or(labels);
+    check_label_names("group_by", &group_by)?;
+    check_matchers(&put.matchers)?;
+    let wait = put.group_wait.as_deref().unwrap_or(wait);
+    let interval = put.group_interval.as_deref().unwrap_or(interval);
+    let repeat = put.repeat_interval.as_deref().unwrap_or(repeat);
+    Ok(Receiver {
+        id,
+        kind,
+        sealed: RawBytes::default(),
+        local: put.local || is_loopback,
+        matchers: put.matchers.clone(),
+        group_by,
+        group_wait: duration("group_wait", wait, Millis(0))?,
+        group_interval: duration("group_interval", interval, Millis(0))?,
+        repeat_interval: duration("repeat_interval", repeat, Millis::from_secs(1))?,
+    })
+}
+
+/// An unchanged destination keeps its bytes, so that it is not notified again.
+async fn seal(
+    context: &Context,
+    id: &ReceiverId,
+    destination: &ReceiverDestination,
+) -> Result<RawBytes, Problem> {
+    let plain =
+        serde_json::to_vec(destination).map_err(|error| Problem::internal(error.to_string()))?;
+    if plain.len() > RECEIVER_DESTINATION_BYTES_MAX {
+        let max = RECEIVER_DESTINATION_BYTES_MAX;
+        return Err(Problem::too_large(format!("destination must have at most {max} bytes")));
+    }
+    let state = context.newest().await?.state;
+    if let Some(known) = state.notifications().queue(id)
+        && state.secrets().keys().contains(&known.receiver.sealed_by())
+        && open_destination(&context.vault, &known.receiver).await.as_ref() == Ok(destination)
+    {
+        return Ok(known.receiver.sealed.clone());
+    }
+    let sealed = context.vault.current().await?.seal(&id.purpose(), &plain);
+    Ok(RawBytes(sealed.map_err(VaultError::from)?))
+}
+
+/// Adds or replaces a receiver; a new destination gets the alerts that fire. The same settings change
+/// nothing, so that a retry needs no Idempotency-Key.
+#[utoipa::path(
+    put, path = "/v1/receivers/{name}", tag = "alerts",
+    params(("name" = String, Path, description = "The receiver's name"), NotificationOwner),
+    request_body = PutReceiver,
+    responses((status = 200, body = ReceiverRow)),
+)]
+pub(super) async fn put_receiver(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<ReceiverName>,
+    Params(query): Params<NotificationOwner>,
+    IdempotencyKey(_key): IdempotencyKey,
+    JsonBody(put): JsonBody<PutReceiver>,
+) -> Result<Json<ReceiverRow>, Problem> {
+    let id = ReceiverId { project: owner(&caller, &query)?, name };
+    caller.needs(Permission::new(Verb::Read, Kind::Alert), id.project.as_ref())?;
+    let mut receiver = parse(id.clone(), &put)?;
+    if receiver.local {
+        let permission = Permission::new(Privilege::LocalWebhook.verb(), Kind::Job);
+        caller.needs(permission, id.project.as_ref()).map_err(|problem| Problem {
+            detail: format!("receiver {id} is on a server's loopback address: {}", problem.detail),
+            ..problem
+        })?;
+    }
+    if let Some(project) = &id.project {
+        check_exists(&context, &caller, project).await?;
+    }
+    receiver.sealed = seal(&context, &id, &put.destination).await?;
+    context.propose(None, NotificationChange::PutReceiver(Arc::new(receiver)).into()).await?;
+    let state = context.newest().await?.state;
+    Ok(Json(row(&state, find(&state, &id)?)))
+}
+
+/// Removes a receiver with its queue.
+#[utoipa::path(
+    delete, path = "/v1/receivers/{name}", tag = "alerts",
+    params(("name" = String, Path, description = "The receiver's name"), NotificationOwner, WriteHeaders),
+    responses((status = 204)),
+)]
+pub(super) async fn remove_receiver(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<ReceiverName>,
+    Params(query): Params<NotificationOwner>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    let id = ReceiverId { project: owner(&caller, &query)?, name };
+    context.propose(key, NotificationChange::RemoveReceiver(id).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Sends the alert `TestAlert` from this server, once. `error` is set if it was not delivered.
+#[utoipa::path(
+    post, path = "/v1/receivers/{name}/test", tag = "alerts",
+    params(("name" = String, Path, description = "The receiver's name"), NotificationOwner),
+    responses((status = 200, body = ReceiverRow)),
+)]
+pub(super) async fn test_receiver(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<ReceiverName>,
+    Params(query): Params<NotificationOwner>,
+    NoIdempotencyKey: NoIdempotencyKey,
+) -> Result<Json<ReceiverRow>, Problem> {
+    let id = ReceiverId { project: owner(&caller, &query)?, name };
+    let state = context.newest().await?.state;
+    let mut queue = ReceiverQueue::clone(find(&state, &id)?);
+    let _slot = context.stream_slot()?;
+    let result = send_test(&context.vault, &queue.receiver).await;
+    queue.record(&result, context.consensus.state_time());
+    context
+        .propose(None, NotificationChange::Record(id, queue.status.version, result).into())
+        .await?;
+    Ok(Json(row(&state, &queue)))
+}

@@ -1,0 +1,121 @@
+//! `/v1/silences`: alerts for which no notifications are sent for a time.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::request::{WRITE, check_matchers, check_text, duration, owner};
+use crate::context::{Context, Indexed, blocking};
+use crate::error::Problem;
+use crate::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::guard::{Caller, ProjectScope};
+use crate::model::notification::Silence;
+use crate::model::time::Millis;
+use crate::permissions::{Route, route};
+use crate::projects::change::check_exists;
+use crate::state::State as ClusterState;
+use crate::state::notifications::NotificationChange;
+use crate::view::Page;
+use crate::view::notification::{NotificationOwner, PutSilence, SilenceRow};
+use crate::view::query::{ProjectRead, WriteHeaders};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_silences, Read, Alert, List),
+    route!(put_silence, Write, Alert, Body),
+    route!(end_silence, Write, Alert, Body),
+];
+
+fn row(state: &ClusterState, silence: &Silence) -> SilenceRow {
+    SilenceRow {
+        id: silence.id,
+        project: silence.project.as_ref().map(ToString::to_string),
+        alert: silence.alert.clone(),
+        matchers: silence.matchers.clone(),
+        until: silence.until.into(),
+        created_by: silence.by.clone(),
+        comment: silence.comment.clone(),
+        firing: state.alerts().firing().filter(|alert| silence.matches(alert)).count() as u64,
+    }
+}
+
+/// The silences that have not expired.
+#[utoipa::path(
+    get, path = "/v1/silences", tag = "alerts", params(ProjectRead),
+    responses((status = 200, body = Page<SilenceRow>)),
+)]
+pub(super) async fn list_silences(
+    State(context): State<Context>,
+    Params(query): Params<ProjectRead>,
+    listed: ProjectScope,
+) -> Result<Indexed<Page<SilenceRow>>, Problem> {
+    let view = context.view(query.consistency).await?;
+    let (state, now) = (view.state, context.consensus.state_time());
+    let rows = move || {
+        let active = state.notifications().silences().iter().filter(|one| now < one.until);
+        let shown = active.filter(|one| listed.includes_owner(one.project.as_ref()));
+        shown.map(|one| row(&state, one)).collect::<Vec<_>>()
+    };
+    let items = blocking(&context, rows).await?;
+    Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
+}
+
+/// Adds a silence, or replaces the one with the same project, alert and matchers.
+#[utoipa::path(
+    post, path = "/v1/silences", tag = "alerts", params(NotificationOwner, WriteHeaders),
+    request_body = PutSilence,
+    responses((status = 200, body = SilenceRow)),
+)]
+pub(super) async fn put_silence(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(query): Params<NotificationOwner>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(put): JsonBody<PutSilence>,
+) -> Result<Json<SilenceRow>, Problem> {
+    let project = owner(&caller, &query)?;
+    if put.alert.is_empty() {
+        return Err(Problem::invalid("alert is empty; name one, for example CrashLoop"));
+    }
+    check_text("alert", &put.alert)?;
+    check_text("comment", &put.comment)?;
+    check_matchers(&put.matchers)?;
+    let lasts = duration("duration", &put.duration, Millis::from_secs(1))?;
+    if let Some(project) = &project {
+        check_exists(&context, &caller, project).await?;
+    }
+    let (PutSilence { alert, matchers, comment, .. }, by) = (put, caller.name().to_owned());
+    let silence = Arc::new(Silence { project, alert, matchers, by, comment, ..Silence::default() });
+    context.propose(key, NotificationChange::PutSilence(silence.clone(), lasts).into()).await?;
+    let state = context.newest().await?.state;
+    let stored = state.notifications().silences().iter().find(|one| one.has_scope_of(&silence));
+    let stored =
+        stored.ok_or_else(|| Problem::conflict("the silence has ended; create it again"))?;
+    Ok(Json(row(&state, stored)))
+}
+
+/// Ends a silence; receivers get the alerts that it has held back and that still fire.
+#[utoipa::path(
+    delete, path = "/v1/silences/{id}", tag = "alerts",
+    params(("id" = u64, Path, description = "The silence's ID"), WriteHeaders),
+    responses((status = 204)),
+)]
+pub(super) async fn end_silence(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(id): PathParam<u64>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    let state = context.newest().await?.state;
+    let table = state.notifications();
+    match table.silences().iter().find(|one| one.id == id) {
+        Some(silence) if caller.may(WRITE, silence.project.as_ref()) => {}
+        // IDs are not reused, and a retry gets its stored reply.
+        None if id <= table.last_silence() => {}
+        _ => return Err(Problem::not_found("silence", id)),
+    }
+    context.propose(key, NotificationChange::EndSilence(id).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,137 @@
+//! The verbs of `orch alert` for receivers and silences.
+
+mod receiver;
+
+use clap::{Args, Subcommand};
+use reqwest::Method;
+use serde_json::json;
+
+use self::receiver::ReceiverVerb;
+pub(crate) use self::receiver::warnings;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::alert::LabelSet;
+use crate::model::notification::format_labels;
+use crate::model::time::Millis;
+use crate::output::Cell;
+use crate::output::format::{count, or_dash, until};
+use crate::target::ProjectFlag;
+use crate::view::notification::{NotificationOwner, PutSilence, SilenceRow};
+use crate::view::query::ProjectRead;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NotificationCommand {
+    /// Send alerts to webhooks, Slack, mail or an Alertmanager
+    Receiver(ReceiverArgs),
+    /// Send no notifications of an alert for a time; without a project, in the whole cluster
+    Silence(SilenceArgs),
+    /// List silences
+    Silences(ProjectFlag),
+    /// End a silence
+    Unsilence {
+        /// Its ID, which orch alert silences lists
+        #[arg(value_name = "ID")]
+        id: u64,
+    },
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch alert receiver put ops --webhook https://pager.example/hook --match severity=page
+  orch alert receiver put team --slack @slack-url.txt -p shop
+  orch alert receiver test ops
+A receiver without a project gets all alerts of the cluster; see orch help notifications.")]
+pub(crate) struct ReceiverArgs {
+    #[command(subcommand)]
+    verb: ReceiverVerb,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SilenceArgs {
+    /// The name of the alert, for example CrashLoop
+    #[arg(value_name = "ALERT")]
+    alert: String,
+    /// How long, for example 2h
+    #[arg(long = "for", value_name = "DURATION")]
+    duration: Millis,
+    /// Only alerts with this label; repeatable
+    #[arg(long = "match", value_name = "LABEL=VALUE")]
+    matchers: Vec<String>,
+    /// The reason
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+/// `Display` rounds to two units.
+fn exact(duration: Millis) -> String {
+    format!("{}ms", duration.0)
+}
+
+fn matchers(flags: &[String]) -> Result<LabelSet, Failure> {
+    let mut all = LabelSet::new();
+    for flag in flags {
+        let pair = flag.split_once('=');
+        let pair = pair.filter(|(name, value)| !name.ends_with('!') && !value.starts_with('~'));
+        let Some((name, value)) = pair else {
+            let what = format!("--match {flag}: use LABEL=VALUE, for example severity=page");
+            return Err(Failure::usage(what));
+        };
+        if all.insert(name.to_owned(), value.trim_matches('"').to_owned()).is_some() {
+            let what = format!("--match has {name} twice, and all must match; remove one");
+            return Err(Failure::usage(what));
+        }
+    }
+    Ok(all)
+}
+
+pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outcome {
+    let (client, output) = (&context.client, &context.output);
+    match command {
+        NotificationCommand::Receiver(args) => receiver::run(args.verb, context).await?,
+        NotificationCommand::Silence(args) => {
+            let put = PutSilence {
+                alert: args.alert,
+                matchers: matchers(&args.matchers)?,
+                duration: exact(args.duration),
+                comment: args.comment.unwrap_or_default(),
+            };
+            let owner = NotificationOwner { project: args.project.name() };
+            let call = ApiCall::new(Method::POST, ["silences"]).query(&owner).json(&put)?;
+            let row: SilenceRow = client.json(call).await?;
+            let firing = count(row.firing, "firing alert", "firing alerts");
+            output.value(&row, || {
+                format!(
+                    "{} silenced for {} ({firing}); end it with: orch alert unsilence {}",
+                    row.alert, args.duration, row.id
+                )
+            })?;
+        }
+        NotificationCommand::Silences(project) => {
+            let query = ProjectRead { project: project.name(), consistency: context.consistency };
+            let rows: Vec<SilenceRow> =
+                client.list(ApiCall::get(["silences"]).query(&query)).await?;
+            let headers = ["ID", "ALERT", "PROJECT", "MATCH", "FIRING", "ENDS", "BY", "COMMENT"];
+            output.rows(&rows, &headers, "no silences", |row| {
+                vec![
+                    Cell::number(row.id),
+                    row.alert.clone().into(),
+                    or_dash(row.project.clone().unwrap_or_default()).into(),
+                    or_dash(format_labels(&row.matchers)).into(),
+                    Cell::number(row.firing),
+                    until(output.now, row.until).into(),
+                    or_dash(row.created_by.clone()).into(),
+                    or_dash(row.comment.clone()).into(),
+                ]
+            })?;
+        }
+        NotificationCommand::Unsilence { id } => {
+            let call = ApiCall::new(Method::DELETE, ["silences", id.to_string().as_str()]);
+            client.send(call.hint("orch alert silences")).await?;
+            output.value(&json!({ "ended": id }), || format!("silence {id} ended"))?;
+        }
+    }
+    Ok(Exit::DONE)
+}

@@ -1,0 +1,245 @@
+//! `orch alert receiver`: where notifications go, and whether they arrive.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::{ArgGroup, Args, Subcommand};
+use reqwest::Method;
+use serde_json::json;
+
+use super::{exact, matchers};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::limits::RECEIVER_DESTINATION_BYTES_MAX;
+use crate::model::name::ReceiverName;
+use crate::model::notification::format_labels;
+use crate::model::time::{Millis, Timestamp};
+use crate::output::Cell;
+use crate::output::format::{age, age_or_dash, or_dash, printable};
+use crate::target::ProjectFlag;
+use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
+use crate::view::query::ProjectRead;
+use crate::view::time::Time;
+
+const HINT: &str = "orch alert receiver ls";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ReceiverVerb {
+    /// Add or replace a receiver; without a project, it gets all alerts of the cluster
+    Put(Box<PutReceiverArgs>),
+    /// List receivers, with their last delivery and error
+    Ls(ProjectFlag),
+    /// Show the settings and deliveries of a receiver
+    Status(ReceiverNameArgs),
+    /// Send a test notification
+    Test(ReceiverNameArgs),
+    /// Remove a receiver
+    Rm(ReceiverNameArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ReceiverNameArgs {
+    /// The receiver
+    #[arg(value_name = "RECEIVER")]
+    name: ReceiverName,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+impl ReceiverNameArgs {
+    fn call(&self, method: Method, action: Option<&str>) -> ApiCall {
+        let path = ["receivers", self.name.as_str()].into_iter().chain(action);
+        ApiCall::new(method, path).query(&NotificationOwner { project: self.project.name() })
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("destination").required(true)))]
+pub(super) struct PutReceiverArgs {
+    #[command(flatten)]
+    receiver: ReceiverNameArgs,
+    /// Post Alertmanager's webhook JSON; for each URL, @FILE reads it from a file
+    #[arg(long, value_name = "URL", group = "destination")]
+    webhook: Option<String>,
+    /// Post text to an incoming webhook of Slack
+    #[arg(long, value_name = "URL", group = "destination")]
+    slack: Option<String>,
+    /// Send mail to this address; repeatable
+    #[arg(long, value_name = "ADDRESS", group = "destination", requires = "smtp")]
+    email: Vec<String>,
+    /// Forward alerts to an Alertmanager
+    #[arg(long, value_name = "URL", group = "destination")]
+    alertmanager: Option<String>,
+    /// Call this URL at each repeat interval while the cluster has a leader
+    #[arg(long, value_name = "URL", group = "destination")]
+    heartbeat: Option<String>,
+    /// Only alerts with this label; repeatable
+    #[arg(long = "match", value_name = "LABEL=VALUE")]
+    matchers: Vec<String>,
+    /// Alerts with the same values of these labels share a notification [default: alertname,project]
+    #[arg(long, value_name = "LABELS", value_delimiter = ',')]
+    group_by: Option<Vec<String>>,
+    /// How long a change waits for others of its group [default: 5s]
+    #[arg(long, value_name = "DURATION")]
+    group_wait: Option<Millis>,
+    /// Time between notifications about changes of a group [default: 30s]
+    #[arg(long, value_name = "DURATION")]
+    group_interval: Option<Millis>,
+    /// When a notification is repeated [default: 4h; for --alertmanager and --heartbeat: 1m]
+    #[arg(long, alias = "repeat", value_name = "DURATION")]
+    repeat_interval: Option<Millis>,
+    /// Allow a host name that resolves to a server's loopback address
+    #[arg(long)]
+    local: bool,
+    /// The mail server
+    #[arg(long, value_name = "HOST:PORT")]
+    smtp: Option<String>,
+    /// The sender [default: the first recipient]
+    #[arg(long, value_name = "ADDRESS")]
+    smtp_from: Option<String>,
+    /// Encryption [default: tls on port 465, none on loopback, else starttls]
+    #[arg(long, value_name = "MODE", value_parser = ["starttls", "tls", "none"])]
+    smtp_tls: Option<String>,
+    /// The user at the mail server
+    #[arg(long, value_name = "USER", requires = "smtp_password_file")]
+    smtp_user: Option<String>,
+    /// File with its password
+    #[arg(long, value_name = "FILE", requires = "smtp_user")]
+    smtp_password_file: Option<PathBuf>,
+}
+
+/// No error names the file: it may be the credential, given by mistake.
+fn read_credential(flag: &str, path: &Path) -> Result<String, Failure> {
+    let (mut text, max) = (String::new(), RECEIVER_DESTINATION_BYTES_MAX as u64);
+    File::open(path)
+        .and_then(|file| file.take(max).read_to_string(&mut text))
+        .map_err(|error| Failure::failed(format!("--{flag}: can't read the file: {error}")))?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+fn request(args: PutReceiverArgs) -> Result<PutReceiver, Failure> {
+    let urls = [
+        ("webhook", args.webhook),
+        ("slack", args.slack),
+        ("alertmanager", args.alertmanager),
+        ("heartbeat", args.heartbeat),
+    ];
+    let given = urls.into_iter().find_map(|(kind, url)| url.map(|url| (kind, url)));
+    let (kind, mut url) = given.unwrap_or(("email", String::new()));
+    if let Some(path) = url.strip_prefix('@') {
+        url = read_credential(kind, Path::new(path))?;
+    }
+    let password = args.smtp_password_file.map(|path| read_credential("smtp-password-file", &path));
+    Ok(PutReceiver {
+        destination: ReceiverDestination {
+            kind: kind.to_owned(),
+            url,
+            email: args.email,
+            smtp: args.smtp.unwrap_or_default(),
+            smtp_from: args.smtp_from.unwrap_or_default(),
+            smtp_tls: args.smtp_tls.unwrap_or_default(),
+            smtp_user: args.smtp_user.unwrap_or_default(),
+            smtp_password: password.transpose()?.unwrap_or_default(),
+        },
+        local: args.local,
+        matchers: matchers(&args.matchers)?,
+        group_by: args.group_by,
+        group_wait: args.group_wait.map(exact),
+        group_interval: args.group_interval.map(exact),
+        repeat_interval: args.repeat_interval.map(exact),
+    })
+}
+
+async fn list(project: Option<String>, context: &Context) -> Result<Vec<ReceiverRow>, Failure> {
+    let query = ProjectRead { project, consistency: context.consistency };
+    context.client.list(ApiCall::get(["receivers"]).query(&query)).await
+}
+
+fn test_command(row: &ReceiverRow) -> String {
+    let project = row.project.as_ref().map(|project| format!(" -p {project}"));
+    format!("orch alert receiver test {}{}", row.name, project.unwrap_or_default())
+}
+
+/// A line of `orch status` for each failing receiver; none if the caller may not list them.
+pub(crate) async fn warnings(context: &Context) -> String {
+    let mut text = String::new();
+    for row in list(None, context).await.unwrap_or_default() {
+        if let Some(error) = &row.error {
+            let (name, error, test) = (&row.name, printable(error), test_command(&row));
+            text.push_str(&format!("\nwarning: receiver {name} is failing: {error}; try: {test}"));
+        }
+    }
+    if text.is_empty() { text } else { text + "\n" }
+}
+
+pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Failure> {
+    let (client, output) = (&context.client, &context.output);
+    match verb {
+        ReceiverVerb::Put(args) => {
+            let call = args.receiver.call(Method::PUT, None);
+            let row: ReceiverRow = client.json(call.json(&request(*args)?)?).await?;
+            let test = test_command(&row);
+            output.value(&row, || format!("receiver {} written; test it with: {test}", row.name))
+        }
+        ReceiverVerb::Ls(project) => {
+            let rows = list(project.name(), context).await?;
+            let headers =
+                ["RECEIVER", "PROJECT", "TYPE", "MATCH", "STATE", "QUEUED", "DELIVERED", "ERROR"];
+            let nothing = "no receivers; add one with: orch alert receiver put NAME --webhook URL";
+            output.rows(&rows, &headers, nothing, |row| {
+                vec![
+                    row.name.clone().into(),
+                    or_dash(row.project.clone().unwrap_or_default()).into(),
+                    row.kind.clone().into(),
+                    or_dash(format_labels(&row.matchers)).into(),
+                    Cell::state(&row.state),
+                    Cell::number(row.queued),
+                    age_or_dash(output.now, row.delivered_at).into(),
+                    or_dash(row.error.clone().unwrap_or_default()).into(),
+                ]
+            })
+        }
+        ReceiverVerb::Status(ReceiverNameArgs { name, project }) => {
+            let rows = list(project.name(), context).await?;
+            let row = rows.iter().find(|row| row.name == name.as_str()).ok_or_else(|| {
+                Failure::new(Exit::NOT_FOUND, format!("there is no receiver {name}")).hint(HINT)
+            })?;
+            output.value(row, || describe(row, output.now))
+        }
+        ReceiverVerb::Test(args) => {
+            let call = args.call(Method::POST, Some("test")).without_key().without_timeout();
+            let row: ReceiverRow = client.json(call.hint(HINT)).await?;
+            match &row.error {
+                Some(error) => Err(Failure::failed(format!("receiver {}: {error}", row.name))),
+                None => output.value(&row, || format!("test delivered to receiver {}", row.name)),
+            }
+        }
+        ReceiverVerb::Rm(args) => {
+            client.send(args.call(Method::DELETE, None).hint(HINT)).await?;
+            let name = args.name;
+            output.value(&json!({ "removed": name }), || format!("receiver {name} removed"))
+        }
+    }
+}
+
+fn describe(row: &ReceiverRow, now: Timestamp) -> String {
+    let ago = |at: Option<Time>| at.map(|at| format!("{} ago", age(now, at))).unwrap_or_default();
+    let fields = [
+        ("Receiver", row.name.clone()),
+        ("Project", row.project.clone().unwrap_or_default()),
+        ("Type", row.kind.clone()),
+        ("State", row.state.clone()),
+        ("Match", format_labels(&row.matchers)),
+        ("Group by", row.group_by.join(", ")),
+        ("Group wait", row.group_wait.clone()),
+        ("Group interval", row.group_interval.clone()),
+        ("Repeat interval", row.repeat_interval.clone()),
+        ("Alerts", format!("{} queued, {} dropped", row.queued, row.dropped)),
+        ("Last delivery", ago(row.delivered_at)),
+        ("Last failure", ago(row.failed_at)),
+        ("Error", row.error.clone().unwrap_or_default()),
+    ];
+    fields.map(|(name, value)| format!("{name:<17}{}", or_dash(printable(&value)))).join("\n")
+}

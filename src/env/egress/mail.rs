@@ -1,0 +1,114 @@
+//! Sends mail by SMTP, to the same addresses that restricted HTTP clients reach.
+
+use std::fmt;
+use std::time::Duration;
+
+use lettre::Message;
+use lettre::message::Mailbox;
+use lettre::message::header::ContentType;
+use lettre::transport::smtp;
+use lettre::transport::smtp::authentication::{Credentials, Mechanism};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+
+use super::{EgressError, Loopback};
+use crate::root_cause;
+
+/// For each address of the server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MailEncryption {
+    None,
+    /// Fails if the server does not offer it.
+    StartTls,
+    Tls,
+}
+
+/// A message in plain text, and the server that takes it.
+pub struct Mail {
+    pub host: String,
+    pub port: u16,
+    pub encryption: MailEncryption,
+    /// User and password.
+    pub login: Option<(String, String)>,
+    pub from: String,
+    pub to: Vec<String>,
+    pub subject: String,
+    pub text: String,
+}
+
+impl fmt::Debug for Mail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mail").finish_non_exhaustive()
+    }
+}
+
+pub fn is_mail_address(text: &str) -> bool {
+    text.parse::<Mailbox>().is_ok()
+}
+
+impl From<smtp::Error> for EgressError {
+    /// Without the text of a response, which may repeat a credential.
+    fn from(error: smtp::Error) -> Self {
+        Self::Failed(match error.status() {
+            Some(code) => format!("the mail server answered {code}"),
+            None if error.is_response() => "the mail server's response is not valid SMTP".into(),
+            None => root_cause(&error),
+        })
+    }
+}
+
+fn format_message(mail: &Mail) -> Option<Message> {
+    let mut builder = Message::builder().from(mail.from.parse().ok()?).message_id(None);
+    for to in &mail.to {
+        builder = builder.to(to.parse().ok()?);
+    }
+    builder
+        .subject(mail.subject.as_str())
+        .header(ContentType::TEXT_PLAIN)
+        .body(mail.text.clone())
+        .ok()
+}
+
+pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<(), EgressError> {
+    let message =
+        format_message(&mail).ok_or_else(|| EgressError::Setup("invalid mail address".into()))?;
+    let found = tokio::net::lookup_host((mail.host.clone(), mail.port)).await;
+    let found = found.map_err(|error| EgressError::Failed(error.to_string()))?;
+    let allowed: Vec<_> = found.filter(|address| loopback.may_reach(address.ip())).collect();
+    if allowed.is_empty() {
+        return Err(EgressError::Forbidden);
+    }
+    let (implicit, upgrade) = match mail.encryption {
+        MailEncryption::None => (None, None),
+        MailEncryption::StartTls => (None, Some(TlsParameters::new(mail.host)?)),
+        MailEncryption::Tls => (Some(TlsParameters::new(mail.host)?), None),
+    };
+    let (hello, mut connected) = (ClientId::default(), Err(EgressError::Forbidden));
+    for address in allowed {
+        let attempt = AsyncSmtpConnection::connect_tokio1(
+            address,
+            Some(CONNECT_TIMEOUT),
+            &hello,
+            implicit.clone(),
+            None,
+        );
+        connected = attempt.await.map_err(EgressError::from);
+        if connected.is_ok() {
+            break;
+        }
+    }
+    let mut connection = connected?;
+    if let Some(tls) = upgrade {
+        connection.starttls(tls, &hello).await?;
+    }
+    if let Some((user, password)) = mail.login {
+        let credentials = Credentials::new(user, password);
+        connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await?;
+    }
+    connection.send(message.envelope(), &message.formatted()).await?;
+    // Sends QUIT; the message is accepted whatever the response.
+    connection.abort().await;
+    Ok(())
+}

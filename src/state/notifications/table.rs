@@ -1,0 +1,218 @@
+//! The table of receivers and silences, and which alerts are suppressed.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use super::queue::{DeliveryStatus, QueuedAlert, ReceiverQueue};
+use crate::model::access::KeyId;
+use crate::model::alert::Alert;
+use crate::model::name::{NodeName, ProjectName, ReceiverName};
+use crate::model::node::NodeState;
+use crate::model::notification::{Receiver, ReceiverId, Silence, Suppression};
+use crate::model::time::Timestamp;
+use crate::projects::format_list;
+use crate::table::Table;
+use crate::time::{change_each, shift_all};
+use crate::{State, cost};
+
+/// The alert that inhibits the others of its node.
+pub(super) const NODE_LOST: &str = "NodeLost";
+
+#[derive(Debug, Clone, Default)]
+pub struct NotificationTable {
+    pub(crate) queues: OrdMap<ReceiverId, Arc<ReceiverQueue>>,
+    /// Ordered by the name of their alerts. Expired ones stay until the next one is added.
+    pub(super) silences: Arc<Vec<Arc<Silence>>>,
+    pub(super) last_silence: u64,
+    /// The nodes for which `NodeLost` fires.
+    pub(super) lost_nodes: OrdSet<NodeName>,
+}
+
+/// A row of a snapshot.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum NotificationTableRow {
+    Receiver(Arc<Receiver>, DeliveryStatus),
+    Queued(ReceiverId, Arc<QueuedAlert>),
+    Silence(Arc<Silence>),
+    LastSilence(u64),
+    LostNode(NodeName),
+}
+
+impl NotificationTable {
+    pub fn queue(&self, id: &ReceiverId) -> Option<&Arc<ReceiverQueue>> {
+        self.queues.get(id)
+    }
+
+    /// Those of the cluster first.
+    pub fn queues(&self) -> impl Iterator<Item = &Arc<ReceiverQueue>> {
+        self.queues.values()
+    }
+
+    /// The receivers of a project, or those of the cluster.
+    pub fn receivers_of(&self, project: Option<&ProjectName>) -> Vec<Arc<Receiver>> {
+        let first = ReceiverId { project: project.cloned(), name: ReceiverName::first() };
+        let own = self.queues.range(first..).take_while(|(id, _)| id.project.as_ref() == project);
+        own.map(|(_, queue)| queue.receiver.clone()).collect()
+    }
+
+    /// Expired ones too.
+    pub fn silences(&self) -> &[Arc<Silence>] {
+        &self.silences
+    }
+
+    /// The highest ID that a silence has had.
+    pub fn last_silence(&self) -> u64 {
+        self.last_silence
+    }
+
+    pub(super) fn queue_mut(&mut self, id: &ReceiverId) -> Option<&mut ReceiverQueue> {
+        self.queues.get_mut(id).map(Arc::make_mut)
+    }
+
+    pub(super) fn add_silence(&mut self, silence: Arc<Silence>) {
+        let place = self.silences.partition_point(|known| known.alert <= silence.alert);
+        Arc::make_mut(&mut self.silences).insert(place, silence);
+    }
+
+    fn silences_of(&self, project: &ProjectName) -> Vec<Arc<Silence>> {
+        self.silences.iter().filter(|one| one.project.as_ref() == Some(project)).cloned().collect()
+    }
+
+    /// Adds a restored receiver. What was delivered does not go back, so its queue is that of `now`.
+    fn put_restored(&mut self, receiver: Arc<Receiver>, now: &Self) {
+        let mut queue = match now.queue(&receiver.id) {
+            Some(known) if known.receiver.sealed == receiver.sealed => ReceiverQueue::clone(known),
+            _ => ReceiverQueue::new(receiver.clone(), DeliveryStatus::default()),
+        };
+        queue.receiver = receiver;
+        self.queues.insert(queue.receiver.id.clone(), Arc::new(queue));
+    }
+}
+
+impl Table for NotificationTable {
+    type Row = NotificationTableRow;
+
+    fn rows(&self) -> impl Iterator<Item = NotificationTableRow> {
+        let mut rows = Vec::new();
+        for (id, queue) in &self.queues {
+            rows.push(NotificationTableRow::Receiver(queue.receiver.clone(), queue.status.clone()));
+            let alerts = queue.alerts.values();
+            rows.extend(alerts.map(|one| NotificationTableRow::Queued(id.clone(), one.clone())));
+        }
+        rows.extend(self.silences.iter().cloned().map(NotificationTableRow::Silence));
+        if self.last_silence > 0 {
+            rows.push(NotificationTableRow::LastSilence(self.last_silence));
+        }
+        rows.extend(self.lost_nodes.iter().cloned().map(NotificationTableRow::LostNode));
+        rows.into_iter()
+    }
+
+    fn put_row(&mut self, row: NotificationTableRow) {
+        match row {
+            NotificationTableRow::Receiver(receiver, status) => {
+                let id = receiver.id.clone();
+                self.queues.insert(id, Arc::new(ReceiverQueue::new(receiver, status)));
+            }
+            NotificationTableRow::Queued(id, entry) => {
+                if let Some(queue) = self.queue_mut(&id) {
+                    queue.insert(Arc::unwrap_or_clone(entry));
+                }
+            }
+            NotificationTableRow::Silence(silence) => self.add_silence(silence),
+            NotificationTableRow::LastSilence(id) => self.last_silence = id,
+            NotificationTableRow::LostNode(node) => drop(self.lost_nodes.insert(node)),
+        }
+    }
+
+    fn shift_times(&mut self, by: i64) {
+        change_each(&mut self.queues, |queue| {
+            let queue = Arc::make_mut(queue);
+            shift_all(queue.status.delivered_at.iter_mut().chain(&mut queue.status.failed_at), by);
+            change_each(&mut queue.alerts, |entry| {
+                let entry = Arc::make_mut(entry);
+                shift_all(entry.queued_at.iter_mut().chain(&mut entry.sent_at), by);
+                shift_all(&mut entry.resolved_at, by);
+            });
+        });
+        for silence in Arc::make_mut(&mut self.silences) {
+            shift_all([&mut Arc::make_mut(silence).until], by);
+        }
+    }
+
+    fn needed_keys(&self) -> Vec<KeyId> {
+        self.queues().map(|queue| queue.receiver.sealed_by()).collect()
+    }
+
+    fn merge_current(&mut self, now: &State, _: bool) {
+        self.last_silence = self.last_silence.max(now.notifications.last_silence);
+        for queue in self.queues.clone().values() {
+            self.put_restored(queue.receiver.clone(), &now.notifications);
+        }
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        let receivers = self.receivers_of(Some(project));
+        format_list(("receiver", "receivers"), receivers.iter().map(|one| &one.id.name))
+    }
+
+    fn project_removal_work(&self, project: &ProjectName) -> u64 {
+        self.receivers_of(Some(project)).len() as u64 * cost::ROW
+            + self.silences.len() as u64 * cost::SCAN
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        for receiver in self.receivers_of(Some(project)) {
+            self.queues.remove(&receiver.id);
+        }
+        Arc::make_mut(&mut self.silences).retain(|one| one.project.as_ref() != Some(project));
+    }
+
+    fn save_project(&self, project: &ProjectName, backup: &mut State) {
+        for receiver in self.receivers_of(Some(project)) {
+            backup.notifications.put_restored(receiver, &Self::default());
+        }
+        backup.notifications.silences = Arc::new(self.silences_of(project));
+    }
+
+    fn restore_project(&mut self, project: &ProjectName, backup: &State) {
+        let now = self.clone();
+        self.remove_project(project);
+        for receiver in backup.notifications.receivers_of(Some(project)) {
+            self.put_restored(receiver, &now);
+        }
+        for mut silence in backup.notifications.silences_of(project) {
+            // The backup may come from a cluster with other IDs.
+            self.last_silence += 1;
+            Arc::make_mut(&mut silence).id = self.last_silence;
+            self.add_silence(silence);
+        }
+    }
+}
+
+pub(super) fn node_of(alert: &Alert) -> Option<NodeName> {
+    alert.labels.get("instance")?.parse().ok()
+}
+
+impl State {
+    /// Receivers and silences.
+    pub fn notifications(&self) -> &NotificationTable {
+        &self.notifications
+    }
+
+    /// Why no notifications are sent for an alert; none if they are.
+    pub fn suppression(&self, alert: &Alert, now: Timestamp) -> Option<Suppression> {
+        let (silences, name) = (self.notifications.silences(), alert.name());
+        let first = silences.partition_point(|one| one.alert.as_str() < name);
+        let named = silences[first..].iter().take_while(|one| one.alert == name);
+        let active = named.filter(|one| now < one.until && one.matches(alert));
+        if let Some(silence) = active.max_by_key(|one| one.until) {
+            return Some(Suppression::Silenced { id: silence.id, until: silence.until });
+        }
+        let node = node_of(alert).filter(|_| name != NODE_LOST)?;
+        let is_lost = self.notifications.lost_nodes.contains(&node)
+            || self.node(&node).is_some_and(|known| known.state == NodeState::Lost);
+        is_lost.then_some(Suppression::Inhibited { node })
+    }
+}

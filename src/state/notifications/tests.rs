@@ -1,0 +1,169 @@
+//! Grouping, retries and suppression, with times in seconds.
+
+use std::sync::Arc;
+
+use super::{Notification, NotificationChange, NotificationTable, ReceiverQueue};
+use crate::limits::{NOTIFICATION_ALERTS_MAX, RECEIVER_RESOLVED_MAX};
+use crate::model::alert::{Alert, AlertId};
+use crate::model::notification::{Receiver, ReceiverId, ReceiverKind, Silence};
+use crate::model::time::{Millis, Timestamp};
+use crate::table::{Change, Table};
+use crate::{ApplyContext, Stamp, State};
+
+fn at(second: u64) -> Timestamp {
+    Timestamp(1_000_000 + second * 1000)
+}
+
+fn alert(name: &str, fingerprint: u64, project: Option<&str>) -> Arc<Alert> {
+    Arc::new(Alert {
+        id: AlertId { project: project.map(|name| name.parse().unwrap()), fingerprint },
+        labels: [("alertname".into(), name.into()), ("instance".into(), "n1".into())].into(),
+        ..Alert::default()
+    })
+}
+
+/// A state with one receiver.
+struct Fixture(State);
+
+impl Fixture {
+    fn new(project: Option<&str>) -> Self {
+        let project = project.map(|name| name.parse().unwrap());
+        let put = NotificationChange::PutReceiver(Arc::new(Receiver {
+            id: ReceiverId { project, name: "ops".parse().unwrap() },
+            kind: ReceiverKind::Webhook,
+            sealed: Default::default(),
+            local: false,
+            matchers: Default::default(),
+            group_by: vec!["alertname".into()],
+            group_wait: Millis::from_secs(5),
+            group_interval: Millis::from_secs(30),
+            repeat_interval: Millis::from_secs(1000),
+        }));
+        let mut fixture = Self(State::default());
+        put.apply(&mut fixture.at(0)).unwrap();
+        fixture
+    }
+
+    fn at(&mut self, second: u64) -> ApplyContext<'_> {
+        ApplyContext::new(&mut self.0, Stamp { index: second, at: at(second) })
+    }
+
+    fn fire(&mut self, second: u64, name: &str, fingerprint: u64) {
+        self.at(second).on_alert_firing(&alert(name, fingerprint, None));
+    }
+
+    fn resolve(&mut self, second: u64, name: &str, fingerprint: u64) {
+        self.at(second).on_alert_resolved(&alert(name, fingerprint, None));
+    }
+
+    fn queue(&self) -> &ReceiverQueue {
+        self.0.notifications.queues().next().unwrap()
+    }
+
+    fn due(&self, second: u64) -> Option<Notification> {
+        self.queue().due(&|alert| self.0.suppression(alert, at(second)).is_some(), at(second)).ok()
+    }
+
+    fn record(&mut self, second: u64, result: super::DeliveryResult) {
+        let id = self.queue().receiver.id.clone();
+        NotificationChange::Record(id, 0, result).apply(&mut self.at(second)).unwrap();
+    }
+
+    /// Delivers what is due, from the rows of a snapshot: `+1` fires, `-1` is resolved.
+    fn deliver(&mut self, second: u64) -> String {
+        let mut read = NotificationTable::default();
+        self.0.notifications.rows().for_each(|row| read.put_row(row));
+        self.0.notifications = read;
+        let Some(due) = self.due(second) else { return String::new() };
+        self.record(second, Ok(due.receipt()));
+        let mut text = String::new();
+        for (id, _, is_resolved) in due.receipt() {
+            text.push(if is_resolved { '-' } else { '+' });
+            text.push_str(&id.fingerprint.to_string());
+        }
+        text
+    }
+}
+
+#[test]
+fn a_group_waits_repeats_and_reports_each_resolution() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "Down", 1);
+    ops.fire(3, "Down", 2);
+    ops.fire(3, "Slow", 3);
+    assert_eq!([4, 5, 7, 8].map(|second| ops.deliver(second)), ["", "+1+2", "", "+3"]);
+    ops.resolve(10, "Down", 1);
+    assert_eq!([34, 35].map(|second| ops.deliver(second)), ["", "-1+2"]);
+    // The end of a whole group does not wait for the interval.
+    ops.resolve(36, "Down", 2);
+    assert_eq!([36, 1007, 1008].map(|second| ops.deliver(second)), ["-2", "", "+3"]);
+}
+
+#[test]
+fn an_alert_that_ended_undelivered_is_sent_as_firing_and_then_as_resolved() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "Down", 1);
+    ops.resolve(1, "Down", 1);
+    ops.record(5, Err("refused".into()));
+    ops.record(6, Err("refused".into()));
+    assert_eq!([7, 8, 8].map(|second| ops.deliver(second)), ["", "+1", "-1"]);
+    assert!(ops.queue().is_idle());
+}
+
+#[test]
+fn an_alert_that_fires_while_its_resolution_is_in_flight_is_sent_again() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "Down", 1);
+    ops.deliver(5);
+    ops.resolve(6, "Down", 1);
+    let in_flight = ops.due(6).unwrap();
+    ops.fire(7, "Down", 1);
+    ops.record(8, Ok(in_flight.receipt()));
+    assert_eq!(ops.deliver(12), "+1");
+}
+
+#[test]
+fn a_silence_passes_the_resolution_of_a_delivered_alert_and_its_end_sends_what_fires() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "Down", 1);
+    ops.deliver(5);
+    let silence = Arc::new(Silence { alert: "Down".into(), ..Silence::default() });
+    NotificationChange::PutSilence(silence, Millis::from_secs(94)).apply(&mut ops.at(6)).unwrap();
+    ops.fire(7, "Down", 2);
+    ops.fire(7, "Down", 3);
+    ops.resolve(8, "Down", 1);
+    ops.resolve(8, "Down", 2);
+    assert_eq!([50, 99, 100].map(|second| ops.deliver(second)), ["-1", "", "+3"]);
+}
+
+#[test]
+fn a_project_gets_only_its_alerts_and_only_the_cluster_inhibits_them() {
+    let mut shop = Fixture::new(Some("shop"));
+    shop.at(0).on_alert_firing(&alert("Down", 1, Some("shop")));
+    shop.fire(0, "NodeLost", 2);
+    assert_eq!(shop.deliver(10), "");
+    shop.resolve(11, "NodeLost", 2);
+    shop.at(11).on_alert_firing(&alert("NodeLost", 3, Some("lab")));
+    assert_eq!([20, 99].map(|second| shop.deliver(second)), ["+1", ""]);
+}
+
+#[test]
+fn a_refused_notification_does_not_block_other_groups() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "Down", 1);
+    ops.fire(1, "Slow", 2);
+    ops.record(5, Err("answered 400".into()));
+    assert_eq!([6, 6].map(|second| ops.deliver(second)), ["+2", "+1"]);
+}
+
+#[test]
+fn queues_and_notifications_are_bounded() {
+    let mut ops = Fixture::new(None);
+    for fingerprint in 0..RECEIVER_RESOLVED_MAX as u64 + 2 {
+        ops.fire(0, "Down", fingerprint);
+        ops.resolve(1, "Down", fingerprint);
+    }
+    assert_eq!((ops.queue().undelivered(), ops.queue().status.dropped), (RECEIVER_RESOLVED_MAX, 2));
+    assert_eq!(ops.deliver(5).matches('+').count(), NOTIFICATION_ALERTS_MAX);
+    assert!(ops.deliver(5).starts_with(&format!("+{NOTIFICATION_ALERTS_MAX}+")));
+}

@@ -1,0 +1,136 @@
+//! Receivers of alerts, and silences. No response has a URL or a password.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::time::Time;
+
+/// The owner of a receiver or a silence.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct NotificationOwner {
+    /// Its project [default: the whole cluster, or the only project of the caller].
+    pub project: Option<String>,
+}
+
+/// Where notifications go. It is stored sealed, and never returned.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ReceiverDestination {
+    /// `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The URL, for all types but `email`.
+    pub url: String,
+    /// The recipients of mail.
+    pub email: Vec<String>,
+    /// The mail server, as HOST:PORT.
+    pub smtp: String,
+    /// The sender [default: the first recipient].
+    pub smtp_from: String,
+    /// `starttls`, `tls` or `none` [default: tls on port 465, none on loopback, else starttls].
+    pub smtp_tls: String,
+    /// The user at the mail server.
+    pub smtp_user: String,
+    /// Its password.
+    pub smtp_password: String,
+}
+
+impl fmt::Debug for ReceiverDestination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReceiverDestination").finish_non_exhaustive()
+    }
+}
+
+/// The settings of a receiver.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PutReceiver {
+    /// Where its notifications go.
+    pub destination: ReceiverDestination,
+    /// Allows a host name that resolves to a loopback address.
+    pub local: bool,
+    /// It gets only alerts with all of these labels.
+    pub matchers: BTreeMap<String, String>,
+    /// Alerts with the same values of these labels share a notification [default: alertname, project].
+    pub group_by: Option<Vec<String>>,
+    /// How long a change waits for others of its group [default: 5s].
+    pub group_wait: Option<String>,
+    /// The time between notifications about changes of a group [default: 30s].
+    pub group_interval: Option<String>,
+    /// When a notification is repeated [default: 4h; for alertmanager and heartbeat: 1m].
+    pub repeat_interval: Option<String>,
+}
+
+/// A receiver.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReceiverRow {
+    /// Its project; none: it gets all alerts of the cluster.
+    pub project: Option<String>,
+    /// Its name.
+    pub name: String,
+    /// `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// `unused`, `healthy` or `failing`.
+    pub state: String,
+    /// It gets only alerts with all of these labels.
+    pub matchers: BTreeMap<String, String>,
+    /// The labels by which alerts are grouped.
+    pub group_by: Vec<String>,
+    /// How long a change waits for others of its group.
+    pub group_wait: String,
+    /// The time between notifications about changes of a group.
+    pub group_interval: String,
+    /// When a notification is repeated.
+    pub repeat_interval: String,
+    /// Alerts whose firing or resolution is not delivered, suppressed ones included.
+    pub queued: u64,
+    /// Resolved alerts that did not fit into its queue.
+    pub dropped: u64,
+    /// The last delivery.
+    pub delivered_at: Option<Time>,
+    /// The last failure.
+    pub failed_at: Option<Time>,
+    /// Why it is failing.
+    pub error: Option<String>,
+}
+
+/// A new silence.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PutSilence {
+    /// The name of the alerts.
+    pub alert: String,
+    /// Only alerts with all of these labels.
+    pub matchers: BTreeMap<String, String>,
+    /// How long it lasts, for example 2h.
+    pub duration: String,
+    /// The reason.
+    pub comment: String,
+}
+
+/// A silence.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SilenceRow {
+    /// Its ID.
+    pub id: u64,
+    /// Its project; none: it applies to the whole cluster.
+    pub project: Option<String>,
+    /// The name of the alerts.
+    pub alert: String,
+    /// Only alerts with all of these labels.
+    pub matchers: BTreeMap<String, String>,
+    /// When it expires.
+    pub until: Time,
+    /// The caller that created it.
+    pub created_by: String,
+    /// The reason.
+    pub comment: String,
+    /// The number of firing alerts that it matches.
+    pub firing: u64,
+}
