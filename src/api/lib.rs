@@ -35,6 +35,7 @@ mod admission;
 mod adopt;
 mod advice;
 mod agents;
+mod alerts;
 mod allocations;
 mod audit;
 mod streamed_body;
@@ -106,6 +107,7 @@ pub use self::zk::zk_settings;
 const RESOURCES: &[permissions::Resources] = &[
     access::RESOURCES,
     advice::RESOURCES,
+    alerts::RESOURCES,
     &[adopt::ROUTES, allocations::ROUTES, audit::ROUTES],
     console::RESOURCES,
     &[

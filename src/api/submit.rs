@@ -21,10 +21,12 @@ use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::jobfile::{self, Format};
 use crate::limits::IDEMPOTENCY_KEY_CHARS_MAX;
 use crate::model::access::Verb;
+use crate::model::alert::{RuleFile, RuleFileId};
 use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::policy::Policy;
+use crate::server::alerts::read_rule_file;
 use crate::state::dependencies::cycle_message;
 use crate::state::{Command, Reply, format};
 
@@ -66,6 +68,18 @@ impl JobFileBody {
         self.parse(context, move |text, format| {
             jobfile::read_policies(text, format, project.as_ref())
                 .map_err(|all| invalid("policy", all))
+        })
+        .await
+    }
+
+    /// Parses it as a Prometheus rule file.
+    pub(super) async fn rules(
+        self,
+        context: &Context,
+        id: RuleFileId,
+    ) -> Result<RuleFile, Problem> {
+        self.parse(context, move |text, format| {
+            read_rule_file(text, format, id).map_err(|all| invalid("rule", all))
         })
         .await
     }

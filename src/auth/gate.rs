@@ -63,6 +63,7 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Secrets/Identify", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Secrets/Exchange", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.History/Push", AllowedCallers::Measuring),
+    ("/orch.v1.History/Record", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.History/Select", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Agents/Attach", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Agents/Session", AllowedCallers::Only(MemberRole::Agent)),

@@ -22,6 +22,7 @@ use orch_zookeeper as zookeeper;
 
 mod subprocess;
 pub mod anomalies;
+pub mod alerts;
 mod browser;
 mod cluster;
 pub mod console;

@@ -10,8 +10,8 @@ use crate::tables::{
 };
 use crate::zookeeper::client::Ensemble;
 use crate::{
-    console, limits, marathon, migrate, names, nodes, projects, proxy, schedule, series, services,
-    start, store, tree, workflow, writes, zk,
+    alerts, console, limits, marathon, migrate, names, nodes, projects, proxy, schedule, series,
+    services, start, store, tree, workflow, writes, zk,
 };
 
 /// Runs a benchmark. Synchronous, since each one has a runtime of its own, or none.
@@ -131,6 +131,11 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             })
         }
         BenchVerb::Anomalies { dir } => crate::anomalies::run(&dir, context),
+        BenchVerb::Alerts { rules, dir } => {
+            let dir = dir.unwrap_or_else(std::env::temp_dir);
+            let rows = alerts::run(&alerts::Options { dir, rules }).map_err(failed)?;
+            figures(&rows, context)
+        }
         BenchVerb::Series { series, dir } => {
             let dir = dir.unwrap_or_else(std::env::temp_dir);
             let rows = series::run(&series::Options { dir, series }).map_err(failed)?;

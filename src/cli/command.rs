@@ -23,8 +23,8 @@ use crate::config::{BenchArgs, ConfigFileError, DevFlags};
 use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, stop};
 use crate::migration::{migrate, zk};
 use crate::observe::{
-    cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status, top,
-    volume,
+    alert, cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status,
+    top, volume,
 };
 
 /// Runs services, batch jobs and system jobs on a cluster of Linux hosts
@@ -88,6 +88,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "top",
             "endpoints",
             "events",
+            "alert",
             "history",
             "inspect",
             "exec",
@@ -159,6 +160,8 @@ enum Command {
     Runs(runs::RunsArgs),
     /// List the addresses of a job's ready replicas
     Endpoints(endpoints::EndpointsArgs),
+    /// List alerts; manage rules, receivers and silences
+    Alert(alert::AlertArgs),
     /// Show which jobs need which
     Graph(graph::GraphArgs),
     /// Print a job as a job file
@@ -364,6 +367,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
             None => Err(Failure::usage("this command asks no server")),
         },
         Command::Events(args) => events::run(args, &context).await,
+        Command::Alert(args) => alert::run(args, &context).await,
         Command::Graph(args) => graph::run(args, &context).await,
         Command::Audit(args) => audit::run(args, &context).await,
         Command::Snapshot(args) => snapshot::run(args, &context, backends).await,

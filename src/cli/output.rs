@@ -75,7 +75,7 @@ fn tone(word: &str) -> Tone {
         "pending" | "starting" | "stopping" | "pulling" | "waiting" | "degraded" | "updating"
         | "draining" | "learner" | "paused" | "moving" | "probation" | "suspect" | "queued"
         | "retrying" | "inactive" | "deleting" => Tone::Busy,
-        "failed" | "lost" | "unhealthy" | "no" | "fails" => Tone::Bad,
+        "failed" | "lost" | "unhealthy" | "no" | "fails" | "firing" | "err" => Tone::Bad,
         _ => Tone::Plain,
     }
 }

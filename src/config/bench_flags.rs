@@ -17,6 +17,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench nodes --nodes 5000                     time to detect lost nodes
   orch bench workflow                               steps of workflows per second, and their overhead
   orch bench proxy                                  requests through orch's proxy and HAProxy
+  orch bench alerts                                 CPU time of 1,000 alert rules
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
   orch bench marathon                               Marathon's list of 2,000 apps with 20,000 tasks
@@ -177,6 +178,15 @@ pub enum BenchVerb {
     Forecast {
         /// Directory of CSV files with a header, and a row every 5 minutes for more than 14 days
         dir: PathBuf,
+    },
+    /// Measure the CPU time of built-in alert rules and of a rule file; takes four minutes
+    Alerts {
+        /// Number of rules, each with 120 series
+        #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=2000))]
+        rules: u32,
+        /// Directory for the server's data [default: the one for temporary files]
+        #[arg(long)]
+        dir: Option<PathBuf>,
     },
     /// Keep measurements of many series for an hour of simulated time, and ask for them
     Series {

@@ -11,6 +11,7 @@ use orch_model::{self as model, limits};
 pub mod compose;
 pub mod writer;
 mod advice;
+mod alert;
 mod artifacts;
 mod budget;
 mod classes;
@@ -55,6 +56,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+pub use alert::{RuleCheck, RulePart, read_rules};
 pub use classes::{CLASSES, KeyClass};
 pub use format::Format;
 pub use keys::{KNOWN as KNOWN_KEYS, Key};

@@ -182,6 +182,8 @@ words! {
         Secret = "secret",
         /// Custom roles and their bindings.
         Role = "role",
+        /// Alerts with their rules, receivers and silences.
+        Alert = "alert",
     }
 }
 
@@ -210,13 +212,20 @@ impl Permission {
     /// Whether it can be granted within one project. A project can read its restrictions, but not
     /// change them.
     pub fn is_in_project(self) -> bool {
-        matches!(self.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Role | Kind::Metrics)
-            || (self.kind.restricts_project() && self.verb == Verb::Read)
+        matches!(
+            self.kind,
+            Kind::Job | Kind::Variable | Kind::Secret | Kind::Role | Kind::Metrics | Kind::Alert
+        ) || (self.kind.restricts_project() && self.verb == Verb::Read)
     }
 
     /// Whether `privileged:job` includes it. Servers know those from format 3 on.
     pub fn is_part_of_privileged(self) -> bool {
         matches!(self.verb, Verb::Engine | Verb::Overcommit)
+    }
+
+    /// Whether servers of format 2 can't read it.
+    pub fn needs_third_format(self) -> bool {
+        self.is_part_of_privileged() || self.kind == Kind::Alert
     }
 
     /// All valid permissions.
@@ -279,7 +288,7 @@ impl Role {
         let views = verb == Verb::Read
             && (matches!(
                 kind,
-                Kind::Job | Kind::Node | Kind::Server | Kind::Metrics | Kind::Proxy
+                Kind::Job | Kind::Node | Kind::Server | Kind::Metrics | Kind::Proxy | Kind::Alert
             ) || kind.restricts_project());
         match self {
             Self::Viewer => views,
@@ -288,7 +297,8 @@ impl Role {
                     || matches!(verb, Verb::Control | Verb::Logs)
                     || (verb == Verb::Read
                         && matches!(kind, Kind::Variable | Kind::Znode | Kind::Secret))
-                    || (verb == Verb::Write && matches!(kind, Kind::Node | Kind::Proxy))
+                    || (verb == Verb::Write
+                        && matches!(kind, Kind::Node | Kind::Proxy | Kind::Alert))
             }
             Self::Developer => {
                 views
@@ -296,7 +306,7 @@ impl Role {
                     || (verb == Verb::Read
                         && matches!(kind, Kind::Variable | Kind::Znode | Kind::Secret))
                     || (verb == Verb::Write
-                        && matches!(kind, Kind::Job | Kind::Variable | Kind::Secret))
+                        && matches!(kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Alert))
                     || verb == Verb::Use
             }
             Self::Admin => true,
@@ -466,6 +476,7 @@ mod tests {
             "read:proxy",
             "read:project",
             "read:policy",
+            "read:alert",
         ];
         assert_eq!(allowed(Role::Viewer), viewer);
         let dangerous = ["exec", "host-path", "privileged", "host-network", "capabilities"];

@@ -9,6 +9,7 @@ use crate as model;
 pub mod access;
 pub mod address;
 pub mod agent;
+pub mod alert;
 pub mod allocation;
 pub mod anomaly;
 pub mod certificate;

@@ -181,6 +181,10 @@ impl Server {
             consensus: consensus.clone(),
             history: history.clone(),
         });
+        supervisor.spawn(server::alerts::AlertController {
+            consensus: consensus.clone(),
+            metrics: history.clone(),
+        });
         let (fatal, trust_ended) = watch::channel(None);
         if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
             supervisor.spawn(TrustController { manager, vault: vault.clone(), fatal });

@@ -8,6 +8,7 @@ use super::labels::Labels;
 use super::names::{
     ALLOCATION, CONNECTIONS, INSTANCE, NAME, NODE_PREFIX, PORT, PROXY_PREFIX, RESTARTS, TASK,
 };
+use super::recorded::MARK;
 
 /// The name of the label.
 pub const LABEL: &str = "job";
@@ -31,6 +32,9 @@ pub(crate) fn affects(label: &str) -> bool {
 
 /// The labels of a stored series as queries see them; none if they are the same.
 pub(crate) fn added(stored: &Labels) -> Option<Labels> {
+    if !stored.get(MARK).is_empty() {
+        return Some(stored.with(MARK, ""));
+    }
     let (name, job, task) = (stored.name(), stored.get(LABEL), stored.get(TASK));
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     if !task.is_empty() {

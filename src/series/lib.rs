@@ -24,6 +24,7 @@ mod pattern;
 mod points;
 pub mod promql;
 pub mod re2;
+pub mod recorded;
 mod select;
 mod store;
 mod downsample;

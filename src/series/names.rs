@@ -18,6 +18,8 @@ pub const TASK: &str = "orch_task";
 pub const ALLOCATION: &str = "orch_allocation_info";
 /// 1 for each node, with its state.
 pub const NODE: &str = "orch_node_info";
+/// 1 for each pending or firing alert.
+pub const ALERTS: &str = "ALERTS";
 /// Busy time of all CPUs of a host: one series instead of eight for each CPU.
 pub const NODE_CPU_USED: &str = "orch_node_cpu_used_seconds_total";
 /// Devices of a host that are beyond the limit.

@@ -25,7 +25,7 @@ pub struct SeriesSelection {
 
 impl SeriesSelection {
     /// The metric name, if only one is selected.
-    pub(crate) fn name(&self) -> Option<&str> {
+    pub fn name(&self) -> Option<&str> {
         let exact = |matcher: &&Matcher| matcher.label == NAME && matcher.how == MatchKind::Is;
         self.matchers.iter().find(exact).map(|matcher| matcher.value.as_str())
     }

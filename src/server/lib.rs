@@ -17,6 +17,7 @@ use orch_view as view;
 pub mod access;
 mod agents;
 mod anomalies;
+pub mod alerts;
 mod artifacts;
 mod endpoints;
 mod handle;

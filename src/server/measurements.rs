@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::agents::validate;
+use crate::alerts::alert_series;
 use crate::auth::members::GrpcCaller;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
@@ -118,7 +119,7 @@ impl MetricsStore {
             let (store, clock) = (store.clone(), consensus.env().clock.clone());
             let time = consensus.state_time();
             let kept = tokio::task::spawn_blocking(move || {
-                for batch in state_series::sample(&state, at, time) {
+                for batch in state_series::sample(&state, at, time).into_iter().chain(alert_series(&state, at)) {
                     let now = i64::try_from(clock.now().0).unwrap_or_default();
                     let packed = batch.pack().map_err(|error| error.to_string());
                     let taken = packed.and_then(|packed| {
@@ -158,6 +159,56 @@ impl MetricsStore {
         })
     }
 
+    /// Stores the results of recording rules on two servers, as far as there are two that respond.
+    pub(crate) async fn store_recorded(
+        &self,
+        batches: Vec<SampleBatch>,
+        skipped: &[ServerName],
+    ) -> Result<(), String> {
+        let consensus = &self.0.consensus;
+        let (store, now, me) = (self.0.store.clone(), millis(consensus), consensus.me().id);
+        let stored = consensus.env().offload.run(move || -> Result<Vec<Vec<u8>>, String> {
+            let mut all = Vec::new();
+            for batch in batches {
+                let packed = batch.pack().map_err(|error| error.to_string())?;
+                if let Some(store) = &store {
+                    store.append(&batch, &packed, now).map_err(|error| error.to_string())?;
+                }
+                all.push(packed);
+            }
+            Ok(all)
+        });
+        let packed = stored.await.map_err(|error| error.to_string())??;
+        let mut copies = usize::from(self.is_enabled());
+        for server in consensus.members() {
+            if copies < 2 && server.id != me && !skipped.contains(&server.name) {
+                let sent = timeout(2 * CONNECT_TIMEOUT, self.send_recorded(&server, &packed)).await;
+                copies += usize::from(matches!(sent, Ok(Ok(true))));
+            }
+        }
+        if copies == 0 {
+            return Err("no server stores series; set --history-size".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns whether the server keeps measurements.
+    async fn send_recorded(&self, server: &Server, packed: &[Vec<u8>]) -> Result<bool, Status> {
+        let members = MemberClient::new(&self.0.consensus.env().members, CONNECT_TIMEOUT);
+        let mut client = HistoryClient::new(members.connect(&server.rpc_addr).await?);
+        for batch in packed {
+            if client
+                .record(v1::PushRequest { batch: batch.clone().into() })
+                .await?
+                .into_inner()
+                .off
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Requests series from another server; returns once it has selected them.
     async fn request_series(
         &self,
@@ -189,7 +240,7 @@ pub(crate) struct SeriesReader {
     history: MetricsStore,
     budget: QueryBudget,
     /// Servers that have failed, with the reason: the request waits for each of them only once.
-    unreachable: BTreeMap<ServerName, Status>,
+    pub(crate) unreachable: BTreeMap<ServerName, Status>,
 }
 
 impl SeriesReader {
@@ -309,6 +360,22 @@ impl v1::history_server::History for MetricsStore {
             Ok(taken) => taken.map(|()| Response::new(v1::PushReply { off: false })),
             Err(_) => Err(Status::internal("internal error; see the server's log")),
         }
+    }
+
+    async fn record(
+        &self,
+        request: Request<v1::PushRequest>,
+    ) -> Result<Response<v1::PushReply>, Status> {
+        let Some(store) = self.0.store.clone() else {
+            return Ok(Response::new(v1::PushReply { off: true }));
+        };
+        let (packed, now) = (request.into_inner().batch, millis(&self.0.consensus));
+        let stored = self.0.consensus.env().offload.run(move || {
+            let batch = SampleBatch::unpack(&packed).map_err(|error| error.to_string())?;
+            store.append(&batch, &packed, now).map_err(|error| error.to_string())
+        });
+        stored.await?.map_err(Status::invalid_argument)?;
+        Ok(Response::new(v1::PushReply { off: false }))
     }
 
     type SelectStream = Pin<Box<dyn Stream<Item = Result<v1::SeriesPart, Status>> + Send>>;

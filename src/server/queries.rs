@@ -39,7 +39,7 @@ impl MetricsQueryError {
 /// Evaluates the queries of one request.
 #[derive(Debug)]
 pub struct MetricsReader {
-    series: SeriesReader,
+    pub(crate) series: SeriesReader,
     /// The projects whose series it finds; none: all series, also those of hosts.
     pub projects: Option<BTreeSet<ProjectName>>,
     /// Why data is missing from the results so far.
@@ -56,7 +56,10 @@ impl MetricsReader {
     }
 
     /// Every series is read here, so that no query can reach beyond `projects`.
-    async fn select(&mut self, selection: SeriesSelection) -> Result<SeriesSet, MetricsQueryError> {
+    pub(crate) async fn select(
+        &mut self,
+        selection: SeriesSelection,
+    ) -> Result<SeriesSet, MetricsQueryError> {
         let mut found = match &self.projects {
             None => self.series.select(selection).await?,
             Some(projects) => {

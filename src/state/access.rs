@@ -93,7 +93,7 @@ impl Change for AccessChange {
 
     fn format(&self) -> u32 {
         let Self::CreateToken { token, .. } = self else { return SECOND };
-        if token.allow.iter().any(|one| one.is_part_of_privileged()) { THIRD } else { SECOND }
+        if token.allow.iter().any(|one| one.needs_third_format()) { THIRD } else { SECOND }
     }
 
     fn base_work(&self, state: &State) -> u64 {

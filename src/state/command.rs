@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::AccessChange;
 use super::anomalies::AnomalyChange;
+use super::alerts::AlertChange;
 use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
@@ -347,6 +348,8 @@ pub enum Command {
     RecordBackup,
     /// Changes a receiver or a silence, or records a delivery.
     ChangeNotifications(Box<NotificationChange>),
+    /// Changes rule files or alerts.
+    ChangeAlerts(Box<AlertChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -365,6 +368,7 @@ macro_rules! match_command {
             $crate::Command::ChangeRoles($change) => $each,
             $crate::Command::ChangeAnomalies($change) => $each,
             $crate::Command::ChangeNotifications($change) => $each,
+            $crate::Command::ChangeAlerts($change) => $each,
             $($others)*
         }
     };

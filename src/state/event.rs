@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::alerts::AlertEvent;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::anomaly::Anomaly;
 use crate::model::deployment::DeploymentId;
@@ -149,6 +150,15 @@ pub enum Event {
     },
     /// An anomaly of a service has started or ended.
     AnomalyChanged { anomaly: Arc<Anomaly> },
+    /// An alert fires or is resolved, or rules have changed.
+    AlertChanged {
+        /// None: the cluster.
+        project: Option<ProjectName>,
+        /// Of the rule, or of the file.
+        name: String,
+        change: AlertEvent,
+        message: String,
+    },
 }
 
 impl Event {
@@ -165,6 +175,7 @@ impl Event {
             | Self::AnomalyChanged { .. }
             | Self::VariableChanged { .. }
             | Self::AccessChanged { .. }
+            | Self::AlertChanged { .. }
             | Self::PolicyChanged { .. }
             | Self::LayerChanged { .. }
             | Self::SecretChanged { .. }
@@ -411,6 +422,7 @@ pub enum NodeChange {
 macro_rules! row_event {
     () => {
         $crate::Event::AccessChanged { .. }
+            | $crate::Event::AlertChanged { .. }
             | $crate::Event::PolicyChanged { .. }
             | $crate::Event::SecretChanged { .. }
     };
@@ -441,6 +453,14 @@ impl Event {
                 change: access_change_name(*change),
                 message: name,
                 ..RowChange::default()
+            },
+            Self::AlertChanged { project, name, change, message } => RowChange {
+                kind: "alert",
+                change: change.as_str(),
+                project: project.as_ref(),
+                name: Some(name.as_str()),
+                version: None,
+                message,
             },
             Self::PolicyChanged { project, name, change, message } => RowChange {
                 kind: "policy",

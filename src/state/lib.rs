@@ -10,6 +10,7 @@ use orch_model::{self as model, limits};
 
 pub mod access;
 mod adoptions;
+pub mod alerts;
 mod allocations;
 pub mod anomalies;
 mod anonymous_volumes;
@@ -84,6 +85,7 @@ macro_rules! with_tables {
             anomalies: crate::anomalies::AnomalyTable => Anomaly,
             backups: crate::backups::BackupTable => Backup,
             notifications: crate::notifications::NotificationTable => Notification,
+            alerts: crate::alerts::AlertTable => Alert,
         }
     };
 }

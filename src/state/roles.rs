@@ -42,9 +42,7 @@ impl Change for RoleChange {
 
     fn format(&self) -> u32 {
         let needs_third = match self {
-            Self::Put(role) => {
-                role.rules.iter().any(|rule| rule.permission.is_part_of_privileged())
-            }
+            Self::Put(role) => role.rules.iter().any(|rule| rule.permission.needs_third_format()),
             Self::PutIssuer(issuer) => {
                 issuer.provider().is_some_and(|provider| provider.groups_separator.is_some())
             }

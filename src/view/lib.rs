@@ -10,6 +10,7 @@ pub mod access;
 pub mod access_log;
 pub mod adopt;
 pub mod advice;
+pub mod alert;
 pub mod allocation;
 pub mod anomaly;
 pub mod artifact;

@@ -115,6 +115,8 @@ pub struct Overview {
     pub version: String,
     /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
+    /// Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert.
+    pub alerts: BTreeMap<String, crate::alert::AlertRow>,
     /// What needs attention, the most urgent first by key.
     pub attention: BTreeMap<String, Attention>,
     /// The newest incidents of the last 24 hours, at most 50.

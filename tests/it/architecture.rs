@@ -283,7 +283,8 @@ fn no_test_file_is_forgotten() {
 fn names_metric(line: &str) -> bool {
     line.split("\"orch_").skip(1).any(|rest| {
         let behind = rest.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '_');
-        behind.len() < rest.len() && behind.starts_with('"')
+        // `orch_job` is a label.
+        behind.len() < rest.len() && behind.starts_with('"') && !rest.starts_with("job\"")
     })
 }
 

@@ -111,7 +111,9 @@ fn policies_and_quotas() {
                 scanner: { url: 'https://s.example/', timeout: 5s, silent: allow }\n";
     let json = r#"1{"policy": "a", "rules": [{"labels": ["team"]}, {"min_replicas": 2}]}"#;
     let toml = "2policy = \"a\"\n[[rules]]\ndigest = true\nprivileged = false\n";
-    let inputs = [yaml, json, toml, "3cpu=250m,memory=8Gi,gpu=none,jobs=3"];
+    let rules =
+        concat!("0", include_str!("alert_rules/rules.yaml")).replace("annotations", "labels");
+    let inputs = [yaml, json, toml, rules.as_str(), "3cpu=250m,memory=8Gi,gpu=none,jobs=3"];
     feed(&inputs.map(Vec::from), readers::policy::feed);
 }
 

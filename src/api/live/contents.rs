@@ -43,6 +43,8 @@ pub(super) struct ViewKey {
     pub(super) sees_nodes: bool,
     sees_servers: bool,
     pub(super) sees_znodes: bool,
+    /// The projects whose alerts it shows.
+    pub(super) alert_scope: ProjectScope,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,12 +106,20 @@ impl ViewKey {
             _ => {}
         }
         let sees = |kind| caller.may(read(kind), None);
+        let alert_scope = if sees(Kind::Alert) {
+            projects.clone()
+        } else {
+            let mut own = caller.own_projects(read(Kind::Alert));
+            own.retain(|one| projects.includes(one) && caller.may(read(Kind::Alert), Some(one)));
+            ProjectScope::Only(own.into_iter().collect())
+        };
         Ok(Self {
             kind: what,
             projects,
             sees_nodes: sees(Kind::Node),
             sees_servers: sees(Kind::Server),
             sees_znodes: sees(Kind::Znode),
+            alert_scope,
         })
     }
 

@@ -70,6 +70,7 @@ pub(super) fn overview(
         server: context.consensus.me().name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         led: context.consensus.is_leader_reachable(),
+        alerts: crate::alerts::read::overview(state, &key.alert_scope, now),
         attention,
         incidents: incidents(state, now, key),
         jobs,

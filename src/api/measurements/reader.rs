@@ -37,7 +37,7 @@ pub(crate) fn history(context: &Context) -> Result<&MetricsStore, Problem> {
 }
 
 /// Runs a request in its queue; none if it has timed out.
-pub(super) async fn run_in_queue<F>(
+pub(crate) async fn run_in_queue<F>(
     history: &MetricsStore,
     (queue, timeout): (&WorkQueue, Duration),
     work: impl FnOnce(MetricsReader) -> F,

@@ -1,6 +1,7 @@
 //! Commands that show and reach what runs.
 
 mod access_log;
+pub(crate) mod alert;
 pub(crate) mod cp;
 pub(crate) mod endpoints;
 pub(crate) mod events;

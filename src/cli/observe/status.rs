@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::inspect::limits;
-use super::ps;
+use super::{alert, notifications, ps};
 use crate::access::project;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -48,6 +48,8 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
     match &args.job {
         Some(job) => {
             let status = fetch(&job.id(&args.project)?, context).await?;
+            alert::print_firing(Some(status.row.project.clone()), Some(&status.row.job), context)
+                .await?;
             output.value(&status, || describe(&status, output))?;
         }
         None => list(&args, context).await?,
@@ -67,6 +69,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         ..ListJobs::default()
     };
     let rows: Vec<JobRow> = context.client.list(ApiCall::get(["jobs"]).query(&query)).await?;
+    alert::print_firing(args.project.name(), None, context).await?;
     let headers =
         ["JOB", "TYPE", "VERSION", "STATE", "DESIRED", "RUNNING", "HEALTHY", "CHANGED", "MESSAGE"];
     output.rows(&rows, &headers, "no jobs; start one with: orch run FILE", |row| {
@@ -88,6 +91,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         let text = marathon_warnings(&status, output)
             + &exceptions(args, context).await
             + &crate::cluster::certificate::warnings(context).await
+            + &notifications::warnings(context).await
             + &controller_errors(context).await;
         if !text.is_empty() {
             output.text(&text)?;

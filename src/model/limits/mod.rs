@@ -8,11 +8,13 @@
 //! A value is a whole number or a range of them; `BYTES` or `MS` in its name is the unit.
 
 mod agents;
+mod alerts;
 mod jobs;
 mod migration;
 mod servers;
 
 pub use self::agents::*;
+pub use self::alerts::*;
 pub use self::jobs::*;
 pub use self::migration::*;
 pub use self::servers::*;

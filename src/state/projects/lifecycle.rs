@@ -334,6 +334,7 @@ impl ApplyContext<'_> {
             self.work.add(table.project_removal_work(&name));
         }
         self.each_job(&self.job_ids(&name), &JobAction::Purge);
+        self.resolve_project_alerts(&name);
         for table in self.state.tables_mut() {
             table.remove_project(&name);
         }

@@ -98,6 +98,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             name: "move".into(),
             step: ZkImportStep::SourceSettings { settings: [].into(), observed: false }.into(),
         },
+        super::alerts::changes(1).remove(0),
     ]
 }
 

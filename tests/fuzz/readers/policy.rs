@@ -1,4 +1,4 @@
-//! Files with policies, and quotas as the command line has them.
+//! Files with policies or alert rules, and quotas as the command line has them.
 
 use orch::jobfile::{self, Format};
 use orch::model::quota::parse_pairs;
@@ -17,6 +17,12 @@ pub fn feed(data: &[u8]) {
         }
         return;
     };
+    // Also parses templates, and expands those of labels.
+    if let Err(problems) =
+        orch::server::alerts::read_rule_file(&text, *format, (None, "a".to_owned()))
+    {
+        assert!(!problems.is_empty(), "refused without a reason");
+    }
     match jobfile::read_policies(&text, *format, None) {
         Ok(policies) => {
             let job = jobfile::read(JOB, Format::Yaml).expect("a job").remove(0);

@@ -17,6 +17,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/login/device",
     "POST /v1/plan",
     "POST /v1/policy-tests",
+    "POST /v1/rule-tests",
     // The body is only the contents of what path and query name.
     "POST /v1/zk/imports/{name}/rows",
     "POST /v1/zk/imports/{name}/transactions",
@@ -74,6 +75,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("POST /v1/runs/{id}/answer", "flow.1", answer, "answers=key approved=true job=flow"),
         ("POST /v1/runs/control", "", json!({ "action": "cancel", "job": "flow" }), "action=cancel job=flow"),
         ("POST /v1/runs/{id}/retry", "flow.1", json!({ "from": "one" }), "from=one"),
+        ("PUT /v1/rule-files/{name}", "own", json!("groups: []"), "file=own"),
         ("POST /v1/policies", "", json!(policy), "policies.shop/base.rules={\"labels\":[\"team\"]"),
         ("POST /v1/nodes/{name}/eligibility", "n1", json!({ "eligible": false }), "eligible=false node=n1"),
         ("POST /v1/nodes/{name}/drain", "n1", json!({ "deadline": "5m" }), "deadline=5m node=n1"),
@@ -95,7 +97,7 @@ fn send(http: &Http, (method, route): (&str, &str), name: &str, body: &Value) ->
         (Value::Null, _) => {
             ("application/octet-stream", http.get("/v1/snapshot").ok().body.to_vec())
         }
-        (Value::String(text), "/v1/jobs" | "/v1/policies") => {
+        (Value::String(text), "/v1/jobs" | "/v1/policies" | "/v1/rule-files/{name}") => {
             ("application/yaml", text.clone().into())
         }
         (Value::String(text), _) => ("application/octet-stream", text.clone().into()),

@@ -48,7 +48,8 @@ fn a_token_is_known_and_revoked_on_all_servers() {
                 "read:metrics",
                 "read:proxy",
                 "read:project",
-                "read:policy"
+                "read:policy",
+                "read:alert"
             ])
         );
         let can = http.get("/v1/can?verb=exec&kind=job").ok().value();

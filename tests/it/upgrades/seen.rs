@@ -139,6 +139,9 @@ fn compare(expected: &Value, found: &Value, place: &str, missing: &mut Vec<Strin
                 compare(value, found.get(key).unwrap_or(&Value::Null), &place, missing);
             }
         }
+        // Built-in roles gain the permissions of new kinds, among the others.
+        (Value::Array(expected), Value::Array(found))
+            if place.contains("/v1/roles/") && expected.iter().all(|one| found.contains(one)) => {}
         (Value::Array(expected), Value::Array(found)) if expected.len() <= found.len() => {
             for (at, (expected, found)) in expected.iter().zip(found).enumerate() {
                 compare(expected, found, &format!("{place}/{at}"), missing);

@@ -1,0 +1,123 @@
+//! `/prometheus/api/v1/rules` and `/prometheus/api/v1/alerts`, as Grafana reads them.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+
+use super::read::{RuleRows, visible};
+use crate::api::context::{Context, blocking};
+use crate::api::error::Problem;
+use crate::api::extract::pairs_of;
+use crate::api::guard::ProjectScope;
+use crate::api::permissions::{Route, route};
+use crate::model::alert::{Alert, Rule};
+use crate::model::time::Millis;
+use crate::server::alerts::BUILTIN_INTERVAL;
+use crate::server::alerts::builtin::RULES;
+use crate::state::State as ClusterState;
+use crate::view::alert::AlertRuleRow;
+
+pub(crate) const ROUTES: &[Route] =
+    &[route!(prometheus_alerts, Read, Alert, List), route!(prometheus_rules, Read, Alert, List)];
+
+fn success(key: &str, items: &[Value]) -> Response {
+    Json(json!({ "status": "success", "data": { key: items } })).into_response()
+}
+
+fn seconds(time: Millis) -> f64 {
+    time.as_duration().as_secs_f64()
+}
+
+fn alert(alert: &Alert) -> Value {
+    let value = if alert.value.is_empty() { "1" } else { alert.value.as_str() };
+    json!({
+        "labels": alert.labels, "annotations": alert.annotations, "state": alert.state(),
+        "activeAt": alert.active_since.to_rfc3339(), "value": value,
+    })
+}
+
+fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String)]) -> Vec<Value> {
+    let wants = |name: &str, value: &str| {
+        let mut given = filters.iter().filter(|one| one.0 == name && !one.1.is_empty()).peekable();
+        given.peek().is_none() || given.any(|one| one.1 == value)
+    };
+    let render = |(row, alerts): (AlertRuleRow, Vec<&Alert>), rule: &Rule| {
+        let (filter, kind) =
+            if rule.is_recording { ("record", "recording") } else { ("alert", "alerting") };
+        if !wants("type", filter) || !wants("rule_name[]", &row.name) || row.state == "disabled" {
+            return None;
+        }
+        let mut value = json!({
+            "name": row.name, "query": row.expr, "labels": row.labels, "health": row.health,
+            "lastError": row.last_error, "type": kind,
+        });
+        if !rule.is_recording {
+            value["state"] = json!(row.state);
+            value["duration"] = json!(seconds(rule.hold));
+            value["keepFiringFor"] = json!(seconds(rule.keep_firing_for));
+            value["annotations"] = json!(rule.annotations);
+            value["alerts"] = alerts
+                .into_iter()
+                .filter(|_| wants("exclude_alerts", "false"))
+                .map(alert)
+                .collect();
+        }
+        Some(value)
+    };
+    let (rows, mut groups) = (RuleRows::new(state, scope), Vec::new());
+    let mut add = |file: &str, name: &str, interval: f64, limit: u32, rules: Vec<Value>| {
+        if !rules.is_empty() && wants("file[]", file) && wants("rule_group[]", name) {
+            groups.push(json!({
+                "name": name, "file": file, "interval": interval, "limit": limit, "rules": rules,
+            }));
+        }
+    };
+    let builtin = RULES.iter().filter_map(|rule| {
+        render(rows.builtin(rule), &Rule { hold: rule.hold, ..Rule::default() })
+    });
+    add("(built in)", "orch", BUILTIN_INTERVAL.as_secs_f64(), 0, builtin.collect());
+    for file in state.alerts().files().filter(|file| scope.includes_owner(file.project.as_ref())) {
+        let path = file.project.as_ref().map(|project| format!("{project}/")).unwrap_or_default()
+            + &file.name;
+        for group in &file.groups {
+            let rules =
+                group.rules.iter().filter_map(|rule| render(rows.of_file(file, group, rule), rule));
+            add(&path, &group.name, seconds(group.interval), group.limit, rules.collect());
+        }
+    }
+    groups
+}
+
+/// Firing and pending alerts.
+#[utoipa::path(
+    get, path = "/prometheus/api/v1/alerts", tag = "alerts",
+    responses((status = 200, description = "As Prometheus answers")),
+)]
+pub(super) async fn prometheus_alerts(
+    State(context): State<Context>,
+    scope: ProjectScope,
+) -> Result<Response, Problem> {
+    let state = context.newest().await?.state;
+    blocking(&context, move || {
+        success("alerts", &visible(&state, &scope).into_values().map(alert).collect::<Vec<_>>())
+    })
+    .await
+}
+
+/// Groups of rules. Takes the filters `type`, `rule_name[]`, `rule_group[]`, `file[]` and
+/// `exclude_alerts`.
+#[utoipa::path(
+    get, path = "/prometheus/api/v1/rules", tag = "alerts",
+    responses((status = 200, description = "As Prometheus answers")),
+)]
+pub(super) async fn prometheus_rules(
+    State(context): State<Context>,
+    scope: ProjectScope,
+    uri: Uri,
+) -> Result<Response, Problem> {
+    let filters = pairs_of(&uri)?;
+    let state = context.newest().await?.state;
+    blocking(&context, move || success("groups", &groups(&state, &scope, &filters))).await
+}

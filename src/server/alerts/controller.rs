@@ -1,0 +1,143 @@
+//! The leader's controller: a loop for each built-in rule, and a task for each group of a rule file.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::select_all;
+use tokio::time::sleep;
+
+use super::builtin::{BuiltinEvaluator, BuiltinRule, Condition, RULES};
+use super::groups::run_files;
+use super::transition::{Transitions, while_true};
+use crate::consensus::Consensus;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::limits::{BUILTIN_ALERTS_MAX, MESSAGE_BYTES_MAX};
+use crate::measurements::MetricsStore;
+use crate::model::alert::{
+    ALERT_NAME, Alert, AlertId, RuleFileId, SEVERITY, builtin_id, fingerprint,
+};
+use crate::model::name::ProjectName;
+use crate::model::time::{Millis, Timestamp};
+use crate::state::alerts::AlertChange;
+use crate::state::format::THIRD;
+use crate::state::{Command, State};
+
+/// The time between two evaluations of a built-in rule.
+pub const BUILTIN_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Evaluates all rules.
+#[derive(Debug, Clone)]
+pub struct AlertController {
+    pub consensus: Consensus,
+    pub metrics: MetricsStore,
+}
+
+impl Controller for AlertController {
+    const NAME: &'static str = "alerts";
+    const SCOPE: Scope = Scope::Leader;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        let mut builtin = Vec::new();
+        for rule in RULES {
+            builtin.push(Box::pin(self.run_builtin(rule, context.term)));
+        }
+        tokio::select! {
+            biased;
+            ended = run_files(self, context.term) => ended,
+            _ = select_all(builtin) => Ok(()),
+        }
+    }
+}
+
+/// An error as the state keeps it.
+pub(super) fn shortened(error: &str) -> String {
+    error[..error.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned()
+}
+
+impl AlertController {
+    pub(super) fn state(&self) -> Arc<State> {
+        self.consensus.views().borrow().state.clone()
+    }
+
+    /// What fails is proposed again after the next evaluation, which starts from the state.
+    pub(super) async fn propose(&self, term: u64, changes: Vec<AlertChange>) -> Result<(), String> {
+        for change in changes {
+            let proposed =
+                self.consensus.propose_one_in_term(term, Command::from(change).into()).await;
+            proposed.map_err(|error| format!("alerts can't be stored: {error}"))?;
+        }
+        Ok(())
+    }
+
+    async fn run_builtin(&self, rule: &BuiltinRule, term: u64) {
+        let mut evaluator =
+            BuiltinEvaluator::new(self.consensus.clone(), Some(self.metrics.clone()));
+        let id = builtin_id(rule.name);
+        loop {
+            sleep(BUILTIN_INTERVAL).await;
+            let (state, now) = (self.state(), self.consensus.state_time());
+            if state.format() < THIRD {
+                continue;
+            }
+            let table = state.alerts();
+            let is_on = table.switch(None, id).unwrap_or(rule.on_by_default)
+                || table.is_enabled_anywhere(id);
+            let found =
+                if is_on { evaluator.evaluate(rule, &state, now).await } else { Ok(Vec::new()) };
+            let (mut changes, error) = match found {
+                Ok(conditions) => builtin_changes(rule, conditions, &state, now),
+                Err(why) => (Vec::new(), shortened(&why)),
+            };
+            if table.error(None, id).unwrap_or_default().is_empty() != error.is_empty() {
+                changes.push(AlertChange::Health(RuleFileId::default(), vec![(id, error)]));
+            }
+            if let Err(error) = self.propose(term, changes).await {
+                tracing::debug!(rule = rule.name, error, "evaluation not committed");
+            }
+        }
+    }
+}
+
+/// With an error if alerts were left out.
+fn builtin_changes(
+    rule: &BuiltinRule,
+    conditions: Vec<Condition>,
+    state: &State,
+    now: Timestamp,
+) -> (Vec<AlertChange>, String) {
+    let (table, rule_id) = (state.alerts(), builtin_id(rule.name));
+    let (mut changed, mut error) = (Transitions::default(), String::new());
+    let mut current = BTreeMap::new();
+    for Condition { project, mut labels, annotations } in conditions {
+        if table.switch(project.as_ref(), rule_id).unwrap_or(rule.on_by_default)
+            && project.as_ref().is_none_or(|project| state.projects().get(project).is_some())
+        {
+            labels.insert(ALERT_NAME.to_owned(), rule.name.to_owned());
+            labels.insert(SEVERITY.to_owned(), rule.severity.to_owned());
+            let id = AlertId { project, fingerprint: fingerprint(rule_id, &labels) };
+            current.insert(id, (labels, annotations));
+        }
+    }
+    let mut counts: BTreeMap<Option<ProjectName>, usize> = BTreeMap::new();
+    for known in table.active().filter(|alert| alert.rule == rule_id && alert.file.is_empty()) {
+        if current.contains_key(&known.id) {
+            *counts.entry(known.id.project.clone()).or_default() += 1;
+        } else {
+            changed.while_false(known, Millis(0), now);
+        }
+    }
+    for (id, (labels, annotations)) in current {
+        let known = table.get(&id);
+        let count = counts.entry(id.project.clone()).or_default();
+        *count += usize::from(known.is_none());
+        if known.is_none() && *count > BUILTIN_ALERTS_MAX {
+            error = format!(
+                "more than {BUILTIN_ALERTS_MAX} alerts in one project; the rest is left out"
+            );
+        } else if let Some(times) = while_true(known, rule.hold, now) {
+            changed.activate(Alert { id, labels, annotations, rule: rule_id, ..times });
+        }
+    }
+    (changed.changes(), error)
+}

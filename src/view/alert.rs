@@ -1,0 +1,166 @@
+//! Alerts, their rules, and tests of rule files.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::model::alert::{Alert, SEVERITY, format_labels};
+use crate::query::ConsistencyChoice;
+use crate::time::Time;
+
+/// An alert.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AlertRow {
+    /// The name of its rule.
+    pub name: String,
+    /// The project that sees it; null: it concerns the cluster.
+    pub project: Option<String>,
+    /// Identifies it within its project.
+    pub fingerprint: String,
+    /// `pending` or `firing`; in a test also `resolved`.
+    pub state: String,
+    /// The label `severity`.
+    pub severity: String,
+    /// The annotation `summary`, `description` or `message`, or else its labels.
+    pub summary: String,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// As of its last change of state. Built-in rules say what to do in `action` and `command`.
+    pub annotations: BTreeMap<String, String>,
+    /// The value at its last change of state; empty for a built-in rule.
+    pub value: String,
+    /// The file of its rule; empty for a built-in rule.
+    pub file: String,
+    /// Since when its condition holds.
+    pub active_since: Time,
+    /// Null while it is pending.
+    pub firing_since: Option<Time>,
+    /// In a test: when it would have ended.
+    pub resolved_at: Option<Time>,
+    /// The silence that holds back its notifications.
+    pub silence: Option<u64>,
+    /// Why its notifications are held back; empty if they are not.
+    pub suppressed: String,
+}
+
+impl From<&Alert> for AlertRow {
+    fn from(alert: &Alert) -> Self {
+        let summary = ["summary", "description", "message"]
+            .iter()
+            .find_map(|name| alert.annotations.get(*name));
+        Self {
+            name: alert.name().to_owned(),
+            project: alert.id.project.as_ref().map(ToString::to_string),
+            fingerprint: format!("{:016x}", alert.id.fingerprint),
+            state: alert.state().to_owned(),
+            severity: alert.label(SEVERITY).to_owned(),
+            summary: summary
+                .map_or_else(|| format_labels(&alert.labels), |text| text.trim().to_owned()),
+            labels: alert.labels.clone(),
+            annotations: alert.annotations.clone(),
+            value: alert.value.clone(),
+            file: alert.file.clone(),
+            active_since: Time(alert.active_since),
+            firing_since: alert.firing_since.map(Time),
+            resolved_at: None,
+            silence: None,
+            suppressed: String::new(),
+        }
+    }
+}
+
+/// Lower for a more urgent severity.
+pub fn severity_rank(severity: &str) -> u8 {
+    match severity {
+        "page" | "critical" => 1,
+        "info" | "none" => 3,
+        _ => 2,
+    }
+}
+
+/// A built-in rule, or one of a file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AlertRuleRow {
+    /// Of its alerts, or of the series that it records.
+    pub name: String,
+    /// The project of its file; null for the cluster's rules and built-in ones.
+    pub project: Option<String>,
+    /// `builtin`, `alerting` or `recording`.
+    pub r#type: String,
+    /// Empty for a built-in rule.
+    pub file: String,
+    /// Empty for a built-in rule.
+    pub group: String,
+    /// Its PromQL expression; for a built-in rule, its condition in words.
+    pub expr: String,
+    /// How long the condition must hold, for example `5m`.
+    pub r#for: String,
+    /// The labels that it sets.
+    pub labels: BTreeMap<String, String>,
+    /// `inactive`, `pending`, `firing`, `recording` or `disabled`.
+    pub state: String,
+    /// `ok`, `err`, or `unknown` before its first evaluation.
+    pub health: String,
+    /// Why it fails; empty if it does not.
+    pub last_error: String,
+    /// Number of its pending and firing alerts.
+    pub alerts: u64,
+}
+
+/// A rule file that was stored or tested.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RuleFileReport {
+    /// Its name.
+    pub file: String,
+    /// Null: its rules see the whole cluster.
+    pub project: Option<String>,
+    /// Number of its rules.
+    pub rules: u64,
+    /// For example about metrics that have no series.
+    pub warnings: Vec<String>,
+    /// In a test: the alerts that would have fired.
+    pub alerts: Vec<AlertRow>,
+    /// In a test: the number of further alerts.
+    pub more: u64,
+    /// In a test: why rules fail.
+    pub errors: Vec<String>,
+}
+
+/// A list of alerts or rules.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ListAlerts {
+    /// Only this project [default: all, and the cluster's own].
+    pub project: Option<String>,
+    /// Only the rules, or the file, of this name.
+    pub name: Option<String>,
+    /// `linearizable` or `stale` [default: linearizable].
+    pub consistency: ConsistencyChoice,
+    /// Maximum number of rows.
+    pub limit: Option<usize>,
+    /// `next_cursor` of the previous page.
+    pub cursor: Option<String>,
+}
+
+/// The owner of a rule.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct RuleOwnerQuery {
+    /// The project [default: the whole cluster, or the caller's only project].
+    pub project: Option<String>,
+}
+
+/// A test of a rule file.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct RuleTestQuery {
+    /// The project [default: the whole cluster, or the caller's only project].
+    pub project: Option<String>,
+    /// From when, in RFC 3339 [default: a day ago].
+    #[param(value_type = Option<String>)]
+    pub since: Option<Time>,
+}
