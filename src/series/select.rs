@@ -30,11 +30,11 @@ impl SeriesSelection {
         self.matchers.iter().find(exact).map(|matcher| matcher.value.as_str())
     }
 
-    pub(crate) fn matches(
-        &self,
-        labels: &Labels,
-        budget: &QueryBudget,
-    ) -> Result<bool, BudgetError> {
+    /// Whether a series passes all matchers.
+    ///
+    /// # Errors
+    /// The budget is used up.
+    pub fn matches(&self, labels: &Labels, budget: &QueryBudget) -> Result<bool, BudgetError> {
         budget.check()?;
         for matcher in &self.matchers {
             let added =

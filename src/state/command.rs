@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::AccessChange;
-use super::anomalies::AnomalyChange;
 use super::alerts::AlertChange;
+use super::anomalies::AnomalyChange;
 use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;

@@ -137,7 +137,7 @@ pub(super) async fn find(
     report(context, "the search for ended replicas", |mut reader| async move {
         let mut brief =
             if since.0 > 0 { brief_allocations(&state, since, until) } else { Vec::new() };
-        brief.retain(|labels| selection.matches(labels));
+        brief.retain(|labels| selection.matches(labels, reader.budget()) == Ok(true));
         let found = reader.labels(vec![selection]).await?;
         // Each of its states is a series.
         let found = brief
