@@ -74,6 +74,16 @@ pub struct Receiver {
 }
 
 impl Receiver {
+    /// Whether a suppression applies to it. A project does not get `NodeLost`, so it has to get `JobDown`.
+    pub fn is_suppressed(&self, alert: &Alert, suppression: Option<&Suppression>) -> bool {
+        match suppression {
+            Some(Suppression::Inhibited { .. }) => {
+                self.id.project.is_none() || alert.name() != "JobDown"
+            }
+            other => other.is_some(),
+        }
+    }
+
     pub fn sealed_by(&self) -> KeyId {
         self.sealed.0.first_chunk().copied().unwrap_or_default()
     }

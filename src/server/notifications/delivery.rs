@@ -102,7 +102,10 @@ fn alerts_url(base: String) -> String {
 
 /// See [`ReceiverQueue::due`].
 fn due(state: &State, queue: &ReceiverQueue, now: Timestamp) -> Result<Notification, Timestamp> {
-    queue.due(&|alert| state.suppression(alert, now).is_some(), now)
+    queue.due(
+        &|alert| queue.receiver.is_suppressed(alert, state.suppression(alert, now).as_ref()),
+        now,
+    )
 }
 
 impl Outbox for NotificationCalls {

@@ -118,8 +118,11 @@ impl ApplyContext<'_> {
             self.state.notifications.lost_nodes.remove(&node);
         }
         self.work.add_each(self.state.notifications.silences.len(), cost::SCAN);
-        let is_suppressed = self.state.suppression(alert, now).is_some();
-        self.change_queues(alert, &|queue| queue.resolve(&alert.id, is_suppressed, now));
+        let suppression = self.state.suppression(alert, now);
+        self.change_queues(alert, &|queue| {
+            let is_suppressed = queue.receiver.is_suppressed(alert, suppression.as_ref());
+            queue.resolve(&alert.id, is_suppressed, now);
+        });
     }
 
     /// Changes the queues of the cluster and of the alert's project.
@@ -154,7 +157,12 @@ impl ApplyContext<'_> {
             if !queue.receiver.matches(&entry.alert) {
                 queue.take(id);
             } else if alerts.get(id).is_none_or(|alert| alert.firing_since.is_none()) {
-                queue.resolve(id, self.state.suppression(&entry.alert, now).is_some(), now);
+                let suppression = self.state.suppression(&entry.alert, now);
+                queue.resolve(
+                    id,
+                    queue.receiver.is_suppressed(&entry.alert, suppression.as_ref()),
+                    now,
+                );
             }
         }
         for alert in alerts.firing() {

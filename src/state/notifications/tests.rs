@@ -61,7 +61,15 @@ impl Fixture {
     }
 
     fn due(&self, second: u64) -> Option<Notification> {
-        self.queue().due(&|alert| self.0.suppression(alert, at(second)).is_some(), at(second)).ok()
+        let (queue, now) = (self.queue(), at(second));
+        queue
+            .due(
+                &|alert| {
+                    queue.receiver.is_suppressed(alert, self.0.suppression(alert, now).as_ref())
+                },
+                now,
+            )
+            .ok()
     }
 
     fn record(&mut self, second: u64, result: super::DeliveryResult) {
@@ -166,4 +174,13 @@ fn queues_and_notifications_are_bounded() {
     assert_eq!((ops.queue().undelivered(), ops.queue().status.dropped), (RECEIVER_RESOLVED_MAX, 2));
     assert_eq!(ops.deliver(5).matches('+').count(), NOTIFICATION_ALERTS_MAX);
     assert!(ops.deliver(5).starts_with(&format!("+{NOTIFICATION_ALERTS_MAX}+")));
+}
+
+#[test]
+fn a_project_learns_that_a_lost_node_took_its_job_down() {
+    let mut fixture = Fixture::new(Some("default"));
+    fixture.fire(1, "NodeLost", 1);
+    fixture.at(1).on_alert_firing(&alert("JobDown", 2, Some("default")));
+    fixture.at(1).on_alert_firing(&alert("CrashLoop", 3, Some("default")));
+    assert_eq!([fixture.deliver(10), fixture.deliver(11)], ["+2", ""]);
 }
