@@ -84,6 +84,156 @@ export interface components {
             /** @description Its Mesos task ID. */
             task_id: string;
         };
+        /** @description Advice from past use. */
+        AdviceReport: {
+            /** @description By project and job. */
+            advice: components["schemas"]["AdviceRow"][];
+            /** @description The changes that follow from it, one for each job. */
+            changes: components["schemas"]["AdvisedChange"][];
+            /** @description The unit of money. */
+            currency: string;
+            /** @description Why measurements are missing. Nothing is lowered then. */
+            gaps: string[];
+            /**
+             * Format: double
+             * @description What they save in 30 days; negative if they cost more; none without prices.
+             */
+            monthly_saving?: number | null;
+            /** @description The result in one sentence. */
+            summary: string;
+        };
+        /** @description One finding. */
+        AdviceRow: {
+            /**
+             * Format: double
+             * @description The reservation, in cores, bytes or GPUs.
+             */
+            current?: number | null;
+            /**
+             * Format: double
+             * @description The days of measurements that it rests on, without gaps.
+             */
+            days: number;
+            /**
+             * Format: double
+             * @description Days until the limit, quota or capacity is reached.
+             */
+            days_left?: number | null;
+            /**
+             * Format: int64
+             * @description Those in which a replica used more than the new reservation.
+             */
+            exceeded?: number | null;
+            /** @description None for a quota or the cluster. */
+            job?: string | null;
+            /**
+             * @description `too_large`, `too_small`, `throttled`, `oom_killed`, `at_limit`, `memory_growing`, `idle`,
+             *     `quota_full`, `cluster_full` or `too_little_history`.
+             */
+            kind: string;
+            /** @description The finding as a sentence. */
+            message: string;
+            /**
+             * Format: double
+             * @description Money saved in 30 days by all replicas; for an idle job, by stopping it.
+             */
+            monthly_saving?: number | null;
+            /** @description None for the cluster. */
+            project?: string | null;
+            /**
+             * Format: double
+             * @description The new reservation.
+             */
+            recommended?: number | null;
+            /** @description `cpu`, `memory` or `gpu`. */
+            resource?: string | null;
+            /** @description None unless it is about one task. */
+            task?: string | null;
+            /**
+             * Format: int64
+             * @description The measured windows of 5 minutes.
+             */
+            windows?: number | null;
+        };
+        /** @description The advised change of one job. */
+        AdvisedChange: {
+            /** @description The job's name. */
+            job: string;
+            /** @description The owning project. */
+            project: string;
+            /** @description The body for `PUT /v1/jobs/{name}/resources`. */
+            request: components["schemas"]["ResizeRequest"];
+        };
+        /** @description An alert. */
+        AlertRow: {
+            /** @description Since when its condition holds. */
+            active_since: components["schemas"]["Time"];
+            /** @description As of its last change of state. Built-in rules say what to do in `action` and `command`. */
+            annotations: {
+                [key: string]: string;
+            };
+            /** @description The file of its rule; empty for a built-in rule. */
+            file: string;
+            /** @description Identifies it within its project. */
+            fingerprint: string;
+            firing_since?: components["schemas"]["Time"] | null;
+            /** @description Its labels. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description The name of its rule. */
+            name: string;
+            /** @description The project that sees it; null: it concerns the cluster. */
+            project?: string | null;
+            resolved_at?: components["schemas"]["Time"] | null;
+            /** @description The label `severity`. */
+            severity: string;
+            /**
+             * Format: int64
+             * @description The silence that holds back its notifications.
+             */
+            silence?: number | null;
+            /** @description `pending` or `firing`; in a test also `resolved`. */
+            state: string;
+            /** @description The annotation `summary`, `description` or `message`, or else its labels. */
+            summary: string;
+            /** @description Why its notifications are held back; empty if they are not. */
+            suppressed: string;
+            /** @description The value at its last change of state; empty for a built-in rule. */
+            value: string;
+        };
+        /** @description A built-in rule, or one of a file. */
+        AlertRuleRow: {
+            /**
+             * Format: int64
+             * @description Number of its pending and firing alerts.
+             */
+            alerts: number;
+            /** @description Its PromQL expression; for a built-in rule, its condition in words. */
+            expr: string;
+            /** @description Empty for a built-in rule. */
+            file: string;
+            /** @description How long the condition must hold, for example `5m`. */
+            for: string;
+            /** @description Empty for a built-in rule. */
+            group: string;
+            /** @description `ok`, `err`, or `unknown` before its first evaluation. */
+            health: string;
+            /** @description The labels that it sets. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description Why it fails; empty if it does not. */
+            last_error: string;
+            /** @description Of its alerts, or of the series that it records. */
+            name: string;
+            /** @description The project of its file; null for the cluster's rules and built-in ones. */
+            project?: string | null;
+            /** @description `inactive`, `pending`, `firing`, `recording` or `disabled`. */
+            state: string;
+            /** @description `builtin`, `alerting` or `recording`. */
+            type: string;
+        };
         /** @description An allocation, or an unplaced replica (without ID and node). */
         AllocationRow: {
             /** @description The node's address, at which its ports are published. */
@@ -221,6 +371,50 @@ export interface components {
         };
         /** @description Cores, bytes or a count: a number, or a text as in job files, for example `8Gi`. */
         Amount: number | string;
+        /** @description The anomalies that are kept. */
+        AnomalyList: {
+            /** @description Newest first. */
+            items: components["schemas"]["AnomalyRow"][];
+        };
+        /** @description A time in which a measurement of a service was outside its expected range. */
+        AnomalyRow: {
+            ended_at?: components["schemas"]["Time"] | null;
+            /**
+             * Format: double
+             * @description The highest value that was expected then.
+             */
+            expected_high: number;
+            /**
+             * Format: double
+             * @description The lowest value that was expected then.
+             */
+            expected_low: number;
+            /** @description Whether value and range are averages over an hour. */
+            hourly_average: boolean;
+            /** @description The job's name in it. */
+            job: string;
+            /** @description The owning project. */
+            project: string;
+            /**
+             * Format: int32
+             * @description The replica that differs from its siblings; absent if the service differs from its past.
+             */
+            replica?: number | null;
+            /** @description For example `CPU of web.2 rose to 0.90 cores; expected 0.10 to 0.40 from the other replicas`. */
+            sentence: string;
+            /**
+             * @description `cpu` (cores per replica), `memory` (bytes per replica), `requests`, `errors` (both per
+             *     second) or `latency` (seconds).
+             */
+            signal: string;
+            /** @description The start of the first measurement outside the range. */
+            started_at: components["schemas"]["Time"];
+            /**
+             * Format: double
+             * @description The value when it was detected.
+             */
+            value: number;
+        };
         /** @description A caller without a token. */
         AnonymousCaller: {
             /** @description The time of its last recorded request; one is recorded every ten minutes. */
@@ -493,6 +687,45 @@ export interface components {
             /** @description The server that responded. */
             server: string;
         };
+        /** @description Use, waste, cost and trend of a project. */
+        ComparedProject: {
+            /**
+             * Format: double
+             * @description Reserved and not used.
+             */
+            core_hours_wasted: number;
+            /**
+             * Format: double
+             * @description The price of both; none without prices.
+             */
+            cost_wasted?: number | null;
+            /**
+             * Format: double
+             * @description Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
+             */
+            cpu_trend_percent?: number | null;
+            /** @description The same for each 24 hours, oldest first. */
+            daily: components["schemas"]["Hours"][];
+            /**
+             * Format: double
+             * @description The days with measurements.
+             */
+            days: number;
+            /**
+             * Format: double
+             * @description Reserved and not used.
+             */
+            memory_gib_hours_wasted: number;
+            /**
+             * Format: double
+             * @description The same for used memory.
+             */
+            memory_trend_percent?: number | null;
+            /** @description The project. */
+            project: string;
+            /** @description Reserved, used, and the cost. */
+            total: components["schemas"]["Hours"];
+        };
         /**
          * @description The consistency of a read.
          * @enum {string}
@@ -763,7 +996,7 @@ export interface components {
              *     `deleted`, `restored`. Policies: `written`, `removed`, `scanning`, `allowed`, `refused`. Access: `authority created`, `authority rotated`, `join token created`, `member
              *     admitted`, `member revoked`, `token created`, `token revoked`, `keys
              *     added`. After a restored snapshot:
-             *     `restored`. Cluster time: `set`.
+             *     `restored`. Cluster time: `set`. Anomalies: `started`, `ended`.
              */
             change: string;
             /** @description The deployment ID. */
@@ -781,14 +1014,14 @@ export interface components {
             job?: string | null;
             /**
              * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-             *     `access`, `time` or `restored`.
+             *     `access`, `alert`, `anomaly`, `time` or `restored`.
              */
             kind: string;
             /** @description Details; may be empty. */
             message?: string;
             /** @description The node, also of an allocation. */
             node?: string | null;
-            /** @description The path of a variable; the name of a policy. */
+            /** @description The path of a variable; the name of a policy, alert rule or rule file. */
             path?: string | null;
             /** @description The project of a job, deployment, allocation or variable. */
             project?: string | null;
@@ -1282,6 +1515,8 @@ export interface components {
              *     all.
              */
             allocations: components["schemas"]["AllocationRow"][];
+            /** @description Its ongoing anomalies. */
+            anomalies?: components["schemas"]["AnomalyRow"][];
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /** @description Whether an earlier version was healthy and runs something else. */
             can_roll_back?: boolean;
@@ -1319,7 +1554,7 @@ export interface components {
             at: components["schemas"]["Time"];
             /**
              * @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
-             *     `configured`, `secret changed`, `image changed`, `dependency changed`.
+             *     `configured`, `secret changed`, `image changed`, `dependency changed`, `resized`.
              */
             change: string;
             /** @description The changes since the previous version; empty for the oldest version kept. */
@@ -1830,6 +2065,10 @@ export interface components {
         };
         /** @description The cluster at a glance. */
         Overview: {
+            /** @description Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert. */
+            alerts: {
+                [key: string]: components["schemas"]["AlertRow"];
+            };
             /** @description What needs attention, the most urgent first by key. */
             attention: {
                 [key: string]: components["schemas"]["Attention"];
@@ -1866,6 +2105,86 @@ export interface components {
             };
             /** @description Its version. */
             version: string;
+        };
+        /** @description One page of a list. */
+        Page_AlertRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description Since when its condition holds. */
+                active_since: components["schemas"]["Time"];
+                /** @description As of its last change of state. Built-in rules say what to do in `action` and `command`. */
+                annotations: {
+                    [key: string]: string;
+                };
+                /** @description The file of its rule; empty for a built-in rule. */
+                file: string;
+                /** @description Identifies it within its project. */
+                fingerprint: string;
+                firing_since?: components["schemas"]["Time"] | null;
+                /** @description Its labels. */
+                labels: {
+                    [key: string]: string;
+                };
+                /** @description The name of its rule. */
+                name: string;
+                /** @description The project that sees it; null: it concerns the cluster. */
+                project?: string | null;
+                resolved_at?: components["schemas"]["Time"] | null;
+                /** @description The label `severity`. */
+                severity: string;
+                /**
+                 * Format: int64
+                 * @description The silence that holds back its notifications.
+                 */
+                silence?: number | null;
+                /** @description `pending` or `firing`; in a test also `resolved`. */
+                state: string;
+                /** @description The annotation `summary`, `description` or `message`, or else its labels. */
+                summary: string;
+                /** @description Why its notifications are held back; empty if they are not. */
+                suppressed: string;
+                /** @description The value at its last change of state; empty for a built-in rule. */
+                value: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_AlertRuleRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description Number of its pending and firing alerts.
+                 */
+                alerts: number;
+                /** @description Its PromQL expression; for a built-in rule, its condition in words. */
+                expr: string;
+                /** @description Empty for a built-in rule. */
+                file: string;
+                /** @description How long the condition must hold, for example `5m`. */
+                for: string;
+                /** @description Empty for a built-in rule. */
+                group: string;
+                /** @description `ok`, `err`, or `unknown` before its first evaluation. */
+                health: string;
+                /** @description The labels that it sets. */
+                labels: {
+                    [key: string]: string;
+                };
+                /** @description Why it fails; empty if it does not. */
+                last_error: string;
+                /** @description Of its alerts, or of the series that it records. */
+                name: string;
+                /** @description The project of its file; null for the cluster's rules and built-in ones. */
+                project?: string | null;
+                /** @description `inactive`, `pending`, `firing`, `recording` or `disabled`. */
+                state: string;
+                /** @description `builtin`, `alerting` or `recording`. */
+                type: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_AllocationRow: {
@@ -2182,7 +2501,7 @@ export interface components {
                 at: components["schemas"]["Time"];
                 /**
                  * @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
-                 *     `configured`, `secret changed`, `image changed`, `dependency changed`.
+                 *     `configured`, `secret changed`, `image changed`, `dependency changed`, `resized`.
                  */
                 change: string;
                 /** @description The changes since the previous version; empty for the oldest version kept. */
@@ -2368,6 +2687,48 @@ export interface components {
                 started_at: components["schemas"]["Time"];
                 /** @description Its release. */
                 version: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_ReceiverRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                delivered_at?: components["schemas"]["Time"] | null;
+                /**
+                 * Format: int64
+                 * @description Resolved alerts that did not fit into its queue.
+                 */
+                dropped: number;
+                /** @description Why it is failing. */
+                error?: string | null;
+                failed_at?: components["schemas"]["Time"] | null;
+                /** @description The labels by which alerts are grouped. */
+                group_by: string[];
+                /** @description The time between notifications about changes of a group. */
+                group_interval: string;
+                /** @description How long a change waits for others of its group. */
+                group_wait: string;
+                /** @description It gets only alerts with all of these labels. */
+                matchers: {
+                    [key: string]: string;
+                };
+                /** @description Its name. */
+                name: string;
+                /** @description Its project; none: it gets all alerts of the cluster. */
+                project?: string | null;
+                /**
+                 * Format: int64
+                 * @description Alerts whose firing or resolution is not delivered, suppressed ones included.
+                 */
+                queued: number;
+                /** @description When a notification is repeated. */
+                repeat_interval: string;
+                /** @description `unused`, `healthy` or `failing`. */
+                state: string;
+                /** @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`. */
+                type: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -2585,6 +2946,38 @@ export interface components {
                 zk_addr?: string | null;
                 /** @description The same for TLS. */
                 zk_tls_addr?: string | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_SilenceRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The name of the alerts. */
+                alert: string;
+                /** @description The reason. */
+                comment: string;
+                /** @description The caller that created it. */
+                created_by: string;
+                /**
+                 * Format: int64
+                 * @description The number of firing alerts that it matches.
+                 */
+                firing: number;
+                /**
+                 * Format: int64
+                 * @description Its ID.
+                 */
+                id: number;
+                /** @description Only alerts with all of these labels. */
+                matchers: {
+                    [key: string]: string;
+                };
+                /** @description Its project; none: it applies to the whole cluster. */
+                project?: string | null;
+                /** @description When it expires. */
+                until: components["schemas"]["Time"];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3026,6 +3419,15 @@ export interface components {
             /** @description The version that it runs. */
             version: string;
         };
+        /** @description Projects side by side. */
+        ProjectComparison: {
+            /** @description The unit of money. */
+            currency: string;
+            /** @description Why measurements are missing. */
+            gaps: string[];
+            /** @description By name. */
+            projects: components["schemas"]["ComparedProject"][];
+        };
         /** @description Settings of a project. What is absent stays as it is; in maps, `null` removes a key. */
         ProjectRequest: {
             /**
@@ -3262,6 +3664,80 @@ export interface components {
             /** @description Its release. */
             version: string;
         };
+        /** @description The settings of a receiver. */
+        PutReceiver: {
+            /**
+             * @description Where its notifications go.
+             * @default {
+             *       "type": "",
+             *       "url": "",
+             *       "email": [],
+             *       "smtp": "",
+             *       "smtp_from": "",
+             *       "smtp_tls": "",
+             *       "smtp_user": "",
+             *       "smtp_password": ""
+             *     }
+             */
+            destination: components["schemas"]["ReceiverDestination"];
+            /**
+             * @description Alerts with the same values of these labels share a notification [default: alertname, project].
+             * @default null
+             */
+            group_by: string[] | null;
+            /**
+             * @description The time between notifications about changes of a group [default: 30s].
+             * @default null
+             */
+            group_interval: string | null;
+            /**
+             * @description How long a change waits for others of its group [default: 5s].
+             * @default null
+             */
+            group_wait: string | null;
+            /**
+             * @description Allows a host name that resolves to a loopback address.
+             * @default false
+             */
+            local: boolean;
+            /**
+             * @description It gets only alerts with all of these labels.
+             * @default {}
+             */
+            matchers: {
+                [key: string]: string;
+            };
+            /**
+             * @description When a notification is repeated [default: 4h; for alertmanager and heartbeat: 1m].
+             * @default null
+             */
+            repeat_interval: string | null;
+        };
+        /** @description A new silence. */
+        PutSilence: {
+            /**
+             * @description The name of the alerts.
+             * @default
+             */
+            alert: string;
+            /**
+             * @description The reason.
+             * @default
+             */
+            comment: string;
+            /**
+             * @description How long it lasts, for example 2h.
+             * @default
+             */
+            duration: string;
+            /**
+             * @description Only alerts with all of these labels.
+             * @default {}
+             */
+            matchers: {
+                [key: string]: string;
+            };
+        };
         /** @description One resource of a project, in cores, bytes or as a count. */
         QuotaRow: {
             /**
@@ -3307,6 +3783,86 @@ export interface components {
              */
             max_moves?: number | null;
         };
+        /** @description Where notifications go. It is stored sealed, and never returned. */
+        ReceiverDestination: {
+            /**
+             * @description The recipients of mail.
+             * @default []
+             */
+            email: string[];
+            /**
+             * @description The mail server, as HOST:PORT.
+             * @default
+             */
+            smtp: string;
+            /**
+             * @description The sender [default: the first recipient].
+             * @default
+             */
+            smtp_from: string;
+            /**
+             * @description Its password.
+             * @default
+             */
+            smtp_password: string;
+            /**
+             * @description `starttls`, `tls` or `none` [default: tls on port 465, none on loopback, else starttls].
+             * @default
+             */
+            smtp_tls: string;
+            /**
+             * @description The user at the mail server.
+             * @default
+             */
+            smtp_user: string;
+            /**
+             * @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`.
+             * @default
+             */
+            type: string;
+            /**
+             * @description The URL, for all types but `email`.
+             * @default
+             */
+            url: string;
+        };
+        /** @description A receiver. */
+        ReceiverRow: {
+            delivered_at?: components["schemas"]["Time"] | null;
+            /**
+             * Format: int64
+             * @description Resolved alerts that did not fit into its queue.
+             */
+            dropped: number;
+            /** @description Why it is failing. */
+            error?: string | null;
+            failed_at?: components["schemas"]["Time"] | null;
+            /** @description The labels by which alerts are grouped. */
+            group_by: string[];
+            /** @description The time between notifications about changes of a group. */
+            group_interval: string;
+            /** @description How long a change waits for others of its group. */
+            group_wait: string;
+            /** @description It gets only alerts with all of these labels. */
+            matchers: {
+                [key: string]: string;
+            };
+            /** @description Its name. */
+            name: string;
+            /** @description Its project; none: it gets all alerts of the cluster. */
+            project?: string | null;
+            /**
+             * Format: int64
+             * @description Alerts whose firing or resolution is not delivered, suppressed ones included.
+             */
+            queued: number;
+            /** @description When a notification is repeated. */
+            repeat_interval: string;
+            /** @description `unused`, `healthy` or `failing`. */
+            state: string;
+            /** @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`. */
+            type: string;
+        };
         /** @description A reason why nodes can't take a replica. */
         Refusal: {
             /**
@@ -3339,6 +3895,17 @@ export interface components {
              * @description The number of versions that it has sealed.
              */
             versions: number;
+        };
+        /** @description New CPU and memory for tasks of a job. */
+        ResizeRequest: {
+            if_created_at?: components["schemas"]["Time"] | null;
+            /**
+             * Format: int64
+             * @description Refused unless the job is at this version.
+             */
+            if_version: number;
+            /** @description The tasks that change. */
+            tasks: components["schemas"]["TaskResize"][];
         };
         /** @description An amount of each resource. */
         Resources: {
@@ -3477,6 +4044,29 @@ export interface components {
             ready: number;
             /** @description The job-file keys of the rules that it uses, for example `rate_limit`. */
             rules: string[];
+        };
+        /** @description A rule file that was stored or tested. */
+        RuleFileReport: {
+            /** @description In a test: the alerts that would have fired. */
+            alerts: components["schemas"]["AlertRow"][];
+            /** @description In a test: why rules fail. */
+            errors: string[];
+            /** @description Its name. */
+            file: string;
+            /**
+             * Format: int64
+             * @description In a test: the number of further alerts.
+             */
+            more: number;
+            /** @description Null: its rules see the whole cluster. */
+            project?: string | null;
+            /**
+             * Format: int64
+             * @description Number of its rules.
+             */
+            rules: number;
+            /** @description For example about metrics that have no series. */
+            warnings: string[];
         };
         /** @description A run in a list. */
         RunRow: {
@@ -3750,6 +4340,33 @@ export interface components {
              */
             moved_ms: number;
         };
+        /** @description A silence. */
+        SilenceRow: {
+            /** @description The name of the alerts. */
+            alert: string;
+            /** @description The reason. */
+            comment: string;
+            /** @description The caller that created it. */
+            created_by: string;
+            /**
+             * Format: int64
+             * @description The number of firing alerts that it matches.
+             */
+            firing: number;
+            /**
+             * Format: int64
+             * @description Its ID.
+             */
+            id: number;
+            /** @description Only alerts with all of these labels. */
+            matchers: {
+                [key: string]: string;
+            };
+            /** @description Its project; none: it applies to the whole cluster. */
+            project?: string | null;
+            /** @description When it expires. */
+            until: components["schemas"]["Time"];
+        };
         /** @description A variable that defines a key. */
         Source: {
             /** @description `used`, `partly used`, `overridden` by a lower layer, or `ignored` because of a lock. */
@@ -3852,6 +4469,31 @@ export interface components {
             version: number;
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
+        };
+        /** @description New values of one task; absent ones stay. */
+        TaskResize: {
+            /**
+             * Format: int64
+             * @description Their limit.
+             */
+            cpu_limit_milli?: number | null;
+            /**
+             * Format: int64
+             * @description Reserved thousandths of a core.
+             */
+            cpu_milli?: number | null;
+            /**
+             * Format: int64
+             * @description Reserved bytes.
+             */
+            memory?: number | null;
+            /**
+             * Format: int64
+             * @description Their limit.
+             */
+            memory_limit?: number | null;
+            /** @description The task's name. */
+            task: string;
         };
         /** @description One task of an allocation. */
         TaskRow: {
