@@ -15,6 +15,7 @@ use crate::api::extract::{IdempotencyKey, Params, PathParam};
 use crate::api::guard::Caller;
 use crate::api::measurements::reader::{history, millis, run_in_queue};
 use crate::api::permissions::{Route, route};
+use crate::api::projects::change::check_exists;
 use crate::api::submit::JobFileBody;
 use crate::api::work_queues::{READ_TIMEOUT, panicked, timed_out};
 use crate::model::access::{Kind, Permission, Verb};
@@ -101,6 +102,9 @@ pub(super) async fn put_rule_file(
             "invalid name of a rule file; use 1 to 100 letters, digits, dots, _ and -",
         ));
     }
+    if let Some(project) = &project {
+        check_exists(&context, &caller, project).await?;
+    }
     let file = Arc::new(body.rules(&context, (project, name)).await?);
     context.propose(key, AlertChange::Put(file.clone()).into()).await?;
     Ok(Json(describe(&context, file).await))
@@ -162,7 +166,8 @@ pub(super) async fn test_rule_file(
     Ok(Json(RuleFileReport { more: outcome.more, errors: outcome.errors, ..report }))
 }
 
-fn switch(
+async fn switch(
+    context: &Context,
     caller: &Caller,
     query: &RuleOwnerQuery,
     name: String,
@@ -171,6 +176,9 @@ fn switch(
     let project = owner(caller, WRITE, query.project.as_deref())?;
     if !RULES.iter().any(|rule| rule.name == name) {
         return Err(Problem::not_found("built-in rule", name));
+    }
+    if let Some(project) = &project {
+        check_exists(context, caller, project).await?;
     }
     Ok(AlertChange::Switch(project, name, on))
 }
@@ -188,7 +196,8 @@ pub(super) async fn enable_alert_rule(
     Params(query): Params<RuleOwnerQuery>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.propose(key, switch(&caller, &query, name, true)?.into()).await?;
+    let change = switch(&context, &caller, &query, name, true).await?;
+    context.propose(key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -205,7 +214,8 @@ pub(super) async fn disable_alert_rule(
     Params(query): Params<RuleOwnerQuery>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.propose(key, switch(&caller, &query, name, false)?.into()).await?;
+    let change = switch(&context, &caller, &query, name, false).await?;
+    context.propose(key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

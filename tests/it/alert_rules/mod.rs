@@ -4,4 +4,5 @@
 mod cluster;
 mod evaluation;
 mod harness;
+mod projects;
 mod promtool;
