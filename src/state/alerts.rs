@@ -9,6 +9,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::backlog::FollowUp;
 use super::format::THIRD;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
@@ -17,6 +18,7 @@ use crate::model::alert::{
     Alert, AlertId, JOB_LABEL, LabelSet, RuleFile, RuleFileId, SEVERITY, builtin_id, format_labels,
 };
 use crate::model::name::ProjectName;
+use crate::model::project::ProjectState;
 use crate::model::work;
 
 /// The labels that events show: their readers may lack the permission for metrics.
@@ -89,7 +91,8 @@ impl Change for AlertChange {
             Self::Remove(id) => {
                 let known = context.state.alerts.file(id);
                 known.ok_or_else(|| Rejected::not_found("rule file", &id.1))?;
-                context.remove_alert_rules(id, &BTreeSet::new());
+                context.state.alerts.remove_file(id);
+                context.resolve_orphaned_alerts(id.0.as_ref());
                 context.emit_alert(id.0.as_ref(), &id.1, AlertEvent::Removed, "rule file".into());
             }
             Self::Switch(project, name, on) => context.switch_rule(project.as_ref(), name, *on)?,
@@ -157,6 +160,11 @@ impl AlertTable {
         let first = AlertId { project: project.cloned(), fingerprint: 0 };
         let from = self.active.range(first..).map(|(_, alert)| alert);
         from.take_while(|alert| alert.id.project.as_ref() == project).collect()
+    }
+
+    pub(crate) fn has_active_in(&self, project: &ProjectName) -> bool {
+        let id = |fingerprint| AlertId { project: Some(project.clone()), fingerprint };
+        self.active.range(id(0)..=id(u64::MAX)).next().is_some()
     }
 
     pub fn firing(&self) -> impl Iterator<Item = &Arc<Alert>> {
@@ -252,7 +260,7 @@ impl Table for AlertTable {
         files.iter().map(|file| file.rules().count() as u64 * cost::ROW).sum()
     }
 
-    /// Its alerts end in [`ApplyContext::resolve_project_alerts`].
+    /// Its alerts end in [`ApplyContext::resolve_orphaned_alerts`].
     fn remove_project(&mut self, project: &ProjectName) {
         for file in self.clone().files_of(Some(project)) {
             self.remove_file(&file.id());
@@ -267,6 +275,7 @@ impl Table for AlertTable {
     }
 
     fn restore_project(&mut self, project: &ProjectName, backup: &State) {
+        self.remove_project(project);
         self.copy_project(project, &backup.alerts);
     }
 }
@@ -275,6 +284,13 @@ impl State {
     /// Rules and active alerts.
     pub fn alerts(&self) -> &AlertTable {
         &self.alerts
+    }
+
+    /// Whether it is the cluster, or a project that exists and is not being deleted.
+    pub fn may_have_alerts(&self, project: Option<&ProjectName>) -> bool {
+        project.is_none_or(|name| {
+            self.projects.get(name).is_some_and(|known| known.state != ProjectState::Deleting)
+        })
     }
 }
 
@@ -326,27 +342,32 @@ impl ApplyContext<'_> {
         check_count(rules, ALERT_RULES_MAX, "rules", remedy)?;
         self.ensure_rule_project(project)?;
         if self.state.alerts.file(&id) != Some(file) {
-            let kept = file.rules().filter(|rule| !rule.is_recording).map(|rule| rule.id);
-            self.remove_alert_rules(&id, &kept.collect());
+            self.state.alerts.remove_file(&id);
             self.state.alerts.files.insert(id, file.clone());
+            self.resolve_orphaned_alerts(project);
             self.emit_alert(project, &file.name, AlertEvent::Written, "rule file".into());
         }
         Ok(())
     }
 
-    /// Removes a file, and ends its alerts except for those of the rules `kept`.
-    fn remove_alert_rules(&mut self, id: &RuleFileId, kept: &BTreeSet<u64>) {
-        self.state.alerts.remove_file(id);
-        for alert in self.state.alerts.clone().active_in(id.0.as_ref()) {
-            if alert.file == id.1 && !kept.contains(&alert.rule) {
-                self.resolve_alert(&alert.id);
-            }
+    /// Ends the alerts whose rule is gone, and all of a project that is being deleted.
+    pub(crate) fn resolve_orphaned_alerts(&mut self, project: Option<&ProjectName>) {
+        let (table, mut rules) = (self.state.alerts.clone(), BTreeSet::new());
+        for file in table.files_of(project) {
+            let alerting = file.rules().filter(|rule| !rule.is_recording);
+            rules.extend(alerting.map(|rule| (file.name.as_str(), rule.id)));
         }
-    }
-
-    /// Ends the alerts of a project that is being deleted.
-    pub(crate) fn resolve_project_alerts(&mut self, project: &ProjectName) {
-        for alert in self.state.alerts.clone().active_in(Some(project)) {
+        let mut orphaned = table.active_in(project);
+        self.work.add_each(rules.len() + orphaned.len(), cost::LOOKUP);
+        if self.state.may_have_alerts(project) {
+            orphaned.retain(|one| {
+                !one.file.is_empty() && !rules.contains(&(one.file.as_str(), one.rule))
+            });
+        }
+        for alert in orphaned {
+            if self.must_pause() {
+                return self.defer(FollowUp::ResolveAlerts(project.cloned()));
+            }
             self.resolve_alert(&alert.id);
         }
     }
@@ -389,7 +410,7 @@ impl ApplyContext<'_> {
             let project = alert.id.project.as_ref();
             let is_current = if alert.file.is_empty() {
                 table.switch(project, alert.rule) != Some(false)
-                    && project.is_none_or(|project| self.state.projects.get(project).is_some())
+                    && self.state.may_have_alerts(project)
             } else {
                 table.has_rule(&(project.cloned(), alert.file.clone()), alert.rule)
             };

@@ -65,6 +65,8 @@ pub(crate) enum FollowUp {
     RemoveVariables(ProjectName),
     /// The remaining rows of a command whose rows are independent.
     Rows(Box<Command>),
+    /// A project, or the cluster, still has alerts of rules that are gone.
+    ResolveAlerts(Option<ProjectName>),
 }
 
 /// The rest of a request.
@@ -190,6 +192,12 @@ impl ApplyContext<'_> {
             FollowUp::Allocs(allocs, action) => self.each_alloc(allocs, action),
             FollowUp::Reconfigure(previous, from) => self.reconfigure(previous, from),
             FollowUp::RemoveVariables(project) => self.remove_variables(project),
+            FollowUp::ResolveAlerts(project) => {
+                self.resolve_orphaned_alerts(project.as_ref());
+                if let Some(project) = project {
+                    self.finish_deletion(project);
+                }
+            }
             // Each row is checked again, and skipped if it is outdated.
             FollowUp::Rows(command) => drop(self.execute(command)),
         }

@@ -151,9 +151,7 @@ impl ApplyContext<'_> {
             restored.shift_times(self.stamp.at.ahead_of(restored.last.at));
         }
         if let Some(project) = &restored.only_project {
-            self.restore_project(project, &restored)?;
-            self.sync_receivers();
-            return Ok(Reply::Done);
+            return self.restore_project(project, &restored).map(|()| Reply::Done);
         }
         let now: &State = self.state;
         if keep_zk {

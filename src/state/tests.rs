@@ -9,6 +9,7 @@ mod expose;
 mod format_2;
 mod golden;
 mod marathon;
+mod monitoring;
 mod ownership;
 mod projects;
 mod reasons;
@@ -547,13 +548,17 @@ fn arb_any_command() -> impl Strategy<Value = Command> {
     let part = part.prop_map(|(id, number, bytes)| Command::RequestPart { id, number, bytes });
     let whole = (0..2_u64, 0..3_u32);
     let whole = whole.prop_map(|(id, parts)| Command::WholeRequest { id, parts });
-    prop_oneof![27 => arb_command(), 3 => adopt, 2 => part, 1 => whole, 4 => access::arb_change(), 4 => alerts::arb_change(), 9 => projects::arb_change(), 6 => marathon::arb_change(), 6 => secrets::arb_change()]
+    prop_oneof![27 => arb_command(), 3 => adopt, 2 => part, 1 => whole, 4 => access::arb_change(), 8 => monitoring::arb_change(), 9 => projects::arb_change(), 6 => marathon::arb_change(), 6 => secrets::arb_change()]
 }
 
 fn arb_request() -> impl Strategy<Value = Request> {
-    (prop::option::weighted(0.3, 0..5_u8), arb_any_command()).prop_map(|(key, command)| match key {
-        Some(key) => Request::idempotent(format!("key{key}"), command).unwrap(),
-        None => command.into(),
+    let parts = (prop::option::weighted(0.3, 0..5_u8), any::<bool>(), arb_any_command());
+    parts.prop_map(|(key, is_traced, command)| {
+        let request = match key {
+            Some(key) => Request::idempotent(format!("key{key}"), command).unwrap(),
+            None => command.into(),
+        };
+        Request { trace: is_traced.then_some(monitoring::SPAN), ..request }
     })
 }
 

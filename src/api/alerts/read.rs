@@ -32,7 +32,7 @@ fn row(state: &ClusterState, alert: &Alert, now: Timestamp) -> AlertRow {
         Some(Suppression::Silenced { id, until }) => {
             (Some(id), format!("silenced until {}", Time(until)))
         }
-        Some(Suppression::Inhibited { node }) => (None, format!("inhibited: node {node} is lost")),
+        Some(Suppression::Inhibited { node }) => (None, format!("inhibited: node {node} was lost")),
         None => (None, String::new()),
     };
     AlertRow { silence, suppressed, ..AlertRow::from(alert) }

@@ -6,14 +6,15 @@ use super::cluster::{
     PROJECT, StateBuilder, job, joined, named, node, parsed, place, project, report, spec, submit,
 };
 use super::{Case, case};
-use crate::model::allocation::{AllocStatus, StopReason};
+use crate::model::allocation::{AllocStatus, StopReason, TaskState};
 use crate::model::anomaly::Anomaly;
 use crate::model::dependency::{Dependency, DependencyCondition};
+use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
 use crate::model::limits::{
     ADOPT_TASKS_MAX, ANOMALIES_KEPT_PER_JOB, ANOMALY_CHANGES_MAX, ANOMALY_JOBS_MAX,
-    DEPENDENCIES_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX, REPORTS_PER_PROPOSAL_MAX,
-    STOPS_PER_COMMAND_MAX,
+    DEPENDENCIES_MAX, EXITS_REPORTED_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX,
+    REPORTS_PER_PROPOSAL_MAX, STOPS_PER_COMMAND_MAX, TASKS_MAX,
 };
 use crate::model::name::AllocId;
 use crate::model::node::NodeState;
@@ -159,6 +160,7 @@ pub(super) const CASES: &[Case] = &[
         let complete = |allocs: &[AllocId]| report(parsed("n0"), allocs, AllocStatus::Complete);
         cluster.live("web").chunks(REPORTS_PER_PROPOSAL_MAX).map(complete).collect()
     }),
+    case("full commands, with 5 exits of each of 32 tasks", reports_of_exits),
     case("a purged job with 100,000 allocations", |cluster| {
         cluster.fleet();
         cluster.apply([Command::StopJob { job: job("web"), purge: true }]);
@@ -264,6 +266,36 @@ fn large(cluster: &StateBuilder, last: &str) -> JobSpec {
         job.tasks.push(task.clone());
     }
     JobSpec { kind: JobKind::Service { replicas: 0 }, ..job }
+}
+
+fn reports_of_exits(cluster: &mut StateBuilder) -> Vec<Command> {
+    let replicas = cluster.size(1024) as u32;
+    let mut service = spec(&format!("{{ job: web, image: a, replicas: {replicas} }}"));
+    let mut task = service.tasks.remove(0);
+    for number in 0..TASKS_MAX {
+        task.name = parsed(&format!("t{number}"));
+        service.tasks.push(task.clone());
+    }
+    cluster.apply([submit(service.clone())]);
+    cluster.apply(place("web", (0..replicas).map(|index| (index, 0, None))));
+    let mut exits = ExitLog::default();
+    for _ in 0..=EXITS_REPORTED_MAX {
+        // With longer reasons, fewer reports fit into a command.
+        exits.record(ExitRecord { at: Timestamp(1), failed: true, reason: "x".repeat(150) }, true);
+    }
+    let failed =
+        TaskState { restarts: exits.count, exits: Some(Box::new(exits)), ..TaskState::default() };
+    let command = |allocs: &[AllocId]| {
+        let mut command = report(parsed("n0"), allocs, AllocStatus::Running);
+        if let Command::ReportAllocs { reports, .. } = &mut command {
+            for one in reports {
+                one.tasks =
+                    service.tasks.iter().map(|task| (task.name.clone(), failed.clone())).collect();
+            }
+        }
+        command
+    };
+    cluster.live("web").chunks(REPORTS_PER_PROPOSAL_MAX / TASKS_MAX).map(command).collect()
 }
 
 fn large_versions(cluster: &mut StateBuilder) {

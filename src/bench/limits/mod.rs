@@ -3,6 +3,7 @@
 //!
 //! Start at [`Case`]; the cases are in a file for each kind of command.
 
+mod alerts;
 mod case;
 mod cluster;
 mod configuration;
@@ -41,7 +42,9 @@ pub struct Options {
 }
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    [jobs::CASES, runs::CASES, configuration::CASES, others::CASES].into_iter().flatten()
+    [jobs::CASES, runs::CASES, configuration::CASES, alerts::CASES, others::CASES]
+        .into_iter()
+        .flatten()
 }
 
 /// The result of a case.

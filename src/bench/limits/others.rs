@@ -9,24 +9,20 @@ use super::{Case, case};
 use crate::jute::request::CreateRequest;
 use crate::jute::{Acl, Field as _, Op};
 use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
-use crate::model::alert::{Alert, AlertId};
 use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
 use crate::model::limits::{
-    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, PROJECT_RECEIVERS_MAX,
-    REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
+    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, REQUEST_PART_BYTES,
+    RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
 };
 use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
-use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::role::RoleBinding;
 use crate::model::time::Timestamp;
 use crate::state::access::AccessChange;
-use crate::state::alerts::AlertChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::format::FORMAT;
 use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVersion};
-use crate::state::notifications::NotificationChange;
 use crate::state::roles::RoleChange;
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
 use crate::state::{Command, JobChange, codec, snapshot};
@@ -76,28 +72,6 @@ pub(super) const CASES: &[Case] = &[
             Command::ChangeCertificates(Box::new(CertificateChange::Put(certificate)))
         };
         (0..cluster.size(64)).map(put).collect()
-    }),
-    case("16 new receivers while 10,000 alerts fire", |cluster| {
-        let fire = |number: usize| {
-            let id = AlertId { project: None, fingerprint: number as u64 };
-            let alert = Alert { id, firing_since: Some(Timestamp(1)), ..Alert::default() };
-            Command::from(AlertChange::Activate(vec![Arc::new(alert)]))
-        };
-        cluster.apply((0..cluster.size(10_000)).map(fire));
-        let put = |number: usize| {
-            Command::from(NotificationChange::PutReceiver(Arc::new(Receiver {
-                id: ReceiverId { project: None, name: parsed(&format!("r{number}")) },
-                kind: ReceiverKind::Webhook,
-                sealed: RawBytes::default(),
-                local: false,
-                matchers: Default::default(),
-                group_by: Vec::new(),
-                group_wait: Default::default(),
-                group_interval: Default::default(),
-                repeat_interval: Default::default(),
-            })))
-        };
-        (0..PROJECT_RECEIVERS_MAX).map(put).collect()
     }),
     case("kill 100,000 tasks and wipe their data", |cluster| {
         cluster.fleet();

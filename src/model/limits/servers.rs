@@ -179,6 +179,8 @@ pub const NOTIFICATION_LABELS_MAX: usize = 16;
 pub const NOTIFICATION_TEXT_BYTES_MAX: usize = 512;
 /// Duration of a silence, and of the intervals of a receiver.
 pub const NOTIFICATION_DURATION_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
+/// Time for which the alerts of a lost node stay suppressed after its return, so that they can resolve.
+pub const INHIBITION_GRACE_MS: u64 = 120_000;
 /// Delay between attempts to reach a failing receiver.
 pub const NOTIFICATION_RETRY_MS_MAX: u64 = 15_000;
 

@@ -89,12 +89,15 @@ impl ReportQueue {
     fn next(&mut self) -> Option<ReportBatch> {
         let mut latest: BTreeMap<AllocId, AllocReport> = BTreeMap::new();
         let (mut bytes, mut ack) = (0, None);
+        // A task with exits is as much work to apply as a whole report.
+        let mut exited = 0;
         while let Some(first) = self.waiting.front() {
-            let is_full = latest.len() >= REPORTS_PER_PROPOSAL_MAX;
+            let is_full = latest.len().max(exited) >= REPORTS_PER_PROPOSAL_MAX;
             if is_full || (bytes > 0 && bytes + first.bytes > REPORTS_PER_PROPOSAL_BYTES) {
                 break;
             }
             bytes += first.bytes;
+            exited += first.report.tasks.values().filter(|task| task.exits.is_some()).count();
             ack = first.ack.or(ack);
             if let Some(first) = self.waiting.pop_front() {
                 latest.insert(first.report.id, first.report);

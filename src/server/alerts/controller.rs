@@ -111,7 +111,7 @@ fn builtin_changes(
     let mut current = BTreeMap::new();
     for Condition { project, mut labels, annotations } in conditions {
         if table.switch(project.as_ref(), rule_id).unwrap_or(rule.on_by_default)
-            && project.as_ref().is_none_or(|project| state.projects().get(project).is_some())
+            && state.may_have_alerts(project.as_ref())
         {
             labels.insert(ALERT_NAME.to_owned(), rule.name.to_owned());
             labels.insert(SEVERITY.to_owned(), rule.severity.to_owned());

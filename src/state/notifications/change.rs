@@ -115,7 +115,7 @@ impl ApplyContext<'_> {
     pub(crate) fn on_alert_resolved(&mut self, alert: &Arc<Alert>) {
         let now = self.stamp.at;
         if let Some(node) = lost_node(alert) {
-            self.state.notifications.lost_nodes.remove(&node);
+            self.work.add(self.state.notifications.record_return(node, now));
         }
         self.work.add_each(self.state.notifications.silences.len(), cost::SCAN);
         let suppression = self.state.suppression(alert, now);

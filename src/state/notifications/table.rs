@@ -6,12 +6,13 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::queue::{DeliveryStatus, QueuedAlert, ReceiverQueue};
+use crate::limits::INHIBITION_GRACE_MS;
 use crate::model::access::KeyId;
 use crate::model::alert::Alert;
 use crate::model::name::{NodeName, ProjectName, ReceiverName};
 use crate::model::node::NodeState;
 use crate::model::notification::{Receiver, ReceiverId, Silence, Suppression};
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::projects::format_list;
 use crate::table::Table;
 use crate::time::{change_each, shift_all};
@@ -28,6 +29,8 @@ pub struct NotificationTable {
     pub(super) last_silence: u64,
     /// The nodes for which `NodeLost` fires.
     pub(super) lost_nodes: OrdSet<NodeName>,
+    /// When it has resolved for a node. Old ones stay until the next one is added.
+    returned_nodes: OrdMap<NodeName, Timestamp>,
 }
 
 /// A row of a snapshot.
@@ -38,6 +41,7 @@ pub(crate) enum NotificationTableRow {
     Silence(Arc<Silence>),
     LastSilence(u64),
     LostNode(NodeName),
+    ReturnedNode(NodeName, Timestamp),
 }
 
 impl NotificationTable {
@@ -76,6 +80,17 @@ impl NotificationTable {
         Arc::make_mut(&mut self.silences).insert(place, silence);
     }
 
+    /// Records the end of a node's `NodeLost`, and returns the work.
+    pub(super) fn record_return(&mut self, node: NodeName, now: Timestamp) -> u64 {
+        let known = self.returned_nodes.clone();
+        for (old, _) in known.iter().filter(|(_, at)| !is_in_grace(**at, now)) {
+            self.returned_nodes.remove(old);
+        }
+        self.lost_nodes.remove(&node);
+        self.returned_nodes.insert(node, now);
+        cost::ROW + known.len() as u64 * cost::SCAN
+    }
+
     fn silences_of(&self, project: &ProjectName) -> Vec<Arc<Silence>> {
         self.silences.iter().filter(|one| one.project.as_ref() == Some(project)).cloned().collect()
     }
@@ -106,6 +121,9 @@ impl Table for NotificationTable {
             rows.push(NotificationTableRow::LastSilence(self.last_silence));
         }
         rows.extend(self.lost_nodes.iter().cloned().map(NotificationTableRow::LostNode));
+        for (node, at) in &self.returned_nodes {
+            rows.push(NotificationTableRow::ReturnedNode(node.clone(), *at));
+        }
         rows.into_iter()
     }
 
@@ -123,6 +141,9 @@ impl Table for NotificationTable {
             NotificationTableRow::Silence(silence) => self.add_silence(silence),
             NotificationTableRow::LastSilence(id) => self.last_silence = id,
             NotificationTableRow::LostNode(node) => drop(self.lost_nodes.insert(node)),
+            NotificationTableRow::ReturnedNode(node, at) => {
+                self.returned_nodes.insert(node, at);
+            }
         }
     }
 
@@ -136,6 +157,7 @@ impl Table for NotificationTable {
                 shift_all(&mut entry.resolved_at, by);
             });
         });
+        change_each(&mut self.returned_nodes, |at| *at = at.shifted(by));
         for silence in Arc::make_mut(&mut self.silences) {
             shift_all([&mut Arc::make_mut(silence).until], by);
         }
@@ -191,6 +213,10 @@ impl Table for NotificationTable {
     }
 }
 
+fn is_in_grace(returned_at: Timestamp, now: Timestamp) -> bool {
+    now.since(returned_at) < Millis(INHIBITION_GRACE_MS)
+}
+
 pub(super) fn node_of(alert: &Alert) -> Option<NodeName> {
     alert.labels.get("instance")?.parse().ok()
 }
@@ -213,6 +239,10 @@ impl State {
         let node = node_of(alert).filter(|_| name != NODE_LOST)?;
         let is_lost = self.notifications.lost_nodes.contains(&node)
             || self.node(&node).is_some_and(|known| known.state == NodeState::Lost);
-        is_lost.then_some(Suppression::Inhibited { node })
+        // Rules notice the return only with their next evaluation.
+        let returned_at = self.notifications.returned_nodes.get(&node);
+        let was_lost =
+            returned_at.is_some_and(|at| alert.active_since < *at && is_in_grace(*at, now));
+        (is_lost || was_lost).then_some(Suppression::Inhibited { node })
     }
 }

@@ -152,7 +152,21 @@ fn a_project_gets_only_its_alerts_and_only_the_cluster_inhibits_them() {
     assert_eq!(shop.deliver(10), "");
     shop.resolve(11, "NodeLost", 2);
     shop.at(11).on_alert_firing(&alert("NodeLost", 3, Some("lab")));
-    assert_eq!([20, 99].map(|second| shop.deliver(second)), ["+1", ""]);
+    assert_eq!([130, 131, 199].map(|second| shop.deliver(second)), ["", "+1", ""]);
+}
+
+#[test]
+fn an_inhibited_alert_that_resolves_after_its_node_returns_is_not_sent() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "NodeLost", 1);
+    ops.fire(0, "Down", 2);
+    assert_eq!(ops.deliver(5), "+1");
+    ops.resolve(60, "NodeLost", 1);
+    let new = Alert { active_since: at(61), ..Alert::clone(&alert("Slow", 3, None)) };
+    ops.at(61).on_alert_firing(&Arc::new(new));
+    assert_eq!([61, 62, 66].map(|second| ops.deliver(second)), ["-1", "", "+3"]);
+    ops.resolve(120, "Down", 2);
+    assert_eq!(ops.deliver(300), "");
 }
 
 #[test]

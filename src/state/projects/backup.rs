@@ -118,6 +118,8 @@ impl ApplyContext<'_> {
             table.finish_project_restore(name, part);
         }
         self.state.put_project(Project { state: saved.state, ..bounds });
+        self.resolve_orphaned_alerts(Some(name));
+        self.sync_receivers();
         self.emit_project_event(name, ProjectEvent::Restored, "");
         Ok(())
     }

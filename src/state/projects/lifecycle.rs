@@ -334,7 +334,7 @@ impl ApplyContext<'_> {
             self.work.add(table.project_removal_work(&name));
         }
         self.each_job(&self.job_ids(&name), &JobAction::Purge);
-        self.resolve_project_alerts(&name);
+        self.resolve_orphaned_alerts(Some(&name));
         for table in self.state.tables_mut() {
             table.remove_project(&name);
         }
@@ -363,12 +363,13 @@ impl ApplyContext<'_> {
         self.finish_deletion(name);
     }
 
-    /// Removes a project that is being deleted, once its last job and variable are gone.
+    /// Removes a project that is being deleted, once its last job, alert and variable are gone.
     pub(crate) fn finish_deletion(&mut self, name: &ProjectName) {
         let state = self.state.projects.get(name).map(|project| project.state);
         let variables = || self.state.variables.keys_below(&Layer::Project(name.clone()));
         if state == Some(ProjectState::Deleting)
             && self.state.jobs_of(name).next().is_none()
+            && !self.state.alerts().has_active_in(name)
             && (!self.state.is_bounded() || variables().next().is_none())
         {
             self.state.remove_project(name);

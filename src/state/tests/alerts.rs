@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use proptest::prelude::*;
-
 use crate::Command;
 use crate::alerts::AlertChange;
 use crate::model::alert::{Alert, AlertId, Rule, RuleFile, RuleGroup};
@@ -31,10 +29,6 @@ pub(super) fn changes(rule: u64) -> Vec<Command> {
         AlertChange::Remove(file.id()),
     ];
     all.map(Command::from).into()
-}
-
-pub(super) fn arb_change() -> impl Strategy<Value = Command> {
-    prop::sample::select([changes(1), changes(2)].concat())
 }
 
 #[test]
