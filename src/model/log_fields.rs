@@ -7,6 +7,8 @@ use serde_json::Value;
 /// Names that loggers give the level of a line.
 const LEVEL_FIELDS: &str = "level,lvl,severity,loglevel,log.level,log_level,levelname,level_name,\
     @l,@level,severitytext,severity_text,record.level.name";
+/// The prefixes of .NET's console logger, in ascending order.
+const DOTNET_PREFIXES: [&str; 6] = ["trce:", "dbug:", "info:", "warn:", "fail:", "crit:"];
 /// Words at the start of a line of plain text among which its level is searched.
 const LEVEL_WORDS: usize = 6;
 /// Opening braces of a line at which JSON is tried.
@@ -62,13 +64,37 @@ impl LogLevel {
         Self::nth(value.parse::<usize>().ok()?.checked_sub(1)? / 4)
     }
 
+    /// The numbers of syslog, which GELF uses.
+    fn from_syslog(number: u64) -> Option<Self> {
+        Some(match number {
+            0..=2 => Self::Fatal,
+            3 => Self::Error,
+            4 => Self::Warn,
+            5 | 6 => Self::Info,
+            7 => Self::Debug,
+            _ => return None,
+        })
+    }
+
+    /// The letters of MongoDB.
+    fn from_letter(value: &str) -> Option<Self> {
+        Some(match value {
+            "F" => Self::Fatal,
+            "E" => Self::Error,
+            "W" => Self::Warn,
+            "I" => Self::Info,
+            "D" | "D1" | "D2" | "D3" | "D4" | "D5" => Self::Debug,
+            _ => return None,
+        })
+    }
+
     fn nth(index: usize) -> Option<Self> {
         [Self::Trace, Self::Debug, Self::Info, Self::Warn, Self::Error, Self::Fatal]
             .get(index)
             .copied()
     }
 
-    /// `ERROR` or `[error]` near the start, or klog's `E0102`.
+    /// `ERROR` or `[error]` near the start, klog's `E0102`, or .NET's `fail:`.
     fn from_text(text: &str) -> Option<Self> {
         if let Some([letter, date @ .., b' ']) = text.as_bytes().get(..6)
             && date.iter().all(u8::is_ascii_digit)
@@ -77,6 +103,11 @@ impl LogLevel {
             return Self::nth(Self::Info as usize + index);
         }
         let words = text.split_ascii_whitespace().take(LEVEL_WORDS);
+        // Only a time may precede .NET's prefix.
+        let first = words.clone().find(|word| !word.contains(|c: char| c.is_ascii_digit()));
+        if let Some(index) = DOTNET_PREFIXES.iter().position(|prefix| Some(*prefix) == first) {
+            return Self::nth(index);
+        }
         words.take_while(|word| !word.contains('"')).find_map(|word| {
             let name = word.trim_start_matches('[').split([':', '[', ']']).next()?;
             let is_marked = word.starts_with('[') || name.bytes().all(|b| b.is_ascii_uppercase());
@@ -85,7 +116,7 @@ impl LogLevel {
     }
 }
 
-/// The text without colours and other control sequences (CSI) of terminals.
+/// The text without colours and other control sequences of terminals.
 pub(crate) fn without_escapes(text: &[u8]) -> Cow<'_, [u8]> {
     const ESCAPE: u8 = 0x1b;
     if !text.contains(&ESCAPE) {
@@ -99,12 +130,48 @@ pub(crate) fn without_escapes(text: &[u8]) -> Cow<'_, [u8]> {
                 let parameters = rest.iter().take_while(|byte| matches!(**byte, 0x20..=0x3f));
                 rest.get(parameters.count() + 1..).unwrap_or_default()
             }
-            // The character set, which `tput sgr0` resets.
-            [b'(', _, rest @ ..] => rest,
-            other => other,
+            // A string, such as a title or a link, ends with BEL or at the next escape.
+            [b']' | b'P' | b'X' | b'^' | b'_', rest @ ..] => {
+                rest.splitn(2, |byte| *byte == 0x07).nth(1).unwrap_or_default()
+            }
+            other => {
+                let skipped = other.iter().take_while(|byte| matches!(**byte, 0x20..=0x2f)).count();
+                match &other[skipped..] {
+                    [0x30..=0x7e, rest @ ..] => rest,
+                    _ => other,
+                }
+            }
         });
     }
     Cow::Owned(plain)
+}
+
+/// The text with the escapes of JSON strings decoded; none if it has none.
+pub(crate) fn json_unescaped(text: &[u8]) -> Option<Vec<u8>> {
+    if !text.contains(&b'\\') {
+        return None;
+    }
+    let (mut plain, mut rest) = (Vec::with_capacity(text.len()), text);
+    while let Some(start) = rest.iter().position(|byte| *byte == b'"') {
+        let mut is_escaped = false;
+        let length = rest[start + 1..].iter().position(|byte| {
+            let is_end = *byte == b'"' && !is_escaped;
+            is_escaped = *byte == b'\\' && !is_escaped;
+            is_end
+        });
+        let Some(length) = length else { break };
+        let (head, tail) = rest.split_at(start + length + 2);
+        if let Ok(decoded) = serde_json::from_slice::<String>(&head[start..]) {
+            plain.extend_from_slice(&head[..=start]);
+            plain.extend_from_slice(&without_escapes(decoded.as_bytes()));
+            plain.push(b'"');
+        } else {
+            plain.extend_from_slice(head);
+        }
+        rest = tail;
+    }
+    plain.extend_from_slice(rest);
+    (plain.len() < text.len()).then_some(plain)
 }
 
 /// The fields of a line: a JSON object, which may follow a prefix, and the pairs outside of it.
@@ -164,6 +231,14 @@ impl<'t> LineFields<'t> {
         named
             .or_else(|| values.iter().find_map(|value| LogLevel::from_number(value)))
             .or_else(|| severity("severitynumber,severity_number"))
+            .or_else(|| {
+                self.object.get("short_message")?;
+                LogLevel::from_syslog(values.first()?.parse().ok()?)
+            })
+            .or_else(|| {
+                self.object.get("t").or(self.object.get("msg"))?;
+                LogLevel::from_letter(self.object.get("s")?.as_str()?)
+            })
             .or_else(|| LogLevel::from_text(self.prefix))
             .or(is_default.then_some(LogLevel::Info))
     }
@@ -238,6 +313,12 @@ mod tests {
             ("2026/01/02 08:00:00 [warn] 7#7: slow", "warn"),
             ("WARNING:root:slow", "warn"),
             ("E0102 08:00:00.1 main.go:7] no", "error"),
+            ("fail: Shop.Orders[0]", "error"),
+            ("08:00:00 trce: Shop.Orders[0]", "trace"),
+            ("this may fail: retry", ""),
+            (r#"{"t":{"$date":"x"},"s":"E","msg":"no"}"#, "error"),
+            (r#"{"s":"E"}"#, ""),
+            (r#"{"short_message":"no","level":3}"#, "error"),
             ("there was no error", ""),
             (r#"msg="an ERROR here""#, ""),
             (r#"{"msg":"an ERROR level=error here"}"#, ""),

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-use super::log_fields::{LineFields, LogLevel, without_escapes};
+use super::log_fields::{LineFields, LogLevel, json_unescaped, without_escapes};
 use super::pattern::Pattern;
 use crate::limits::LOG_CONDITIONS_MAX;
 
@@ -16,7 +16,7 @@ const USAGE: &str =
 /// Whether a line, without its colours, matches the pattern and all conditions.
 pub fn line_matches(line: &[u8], grep: Option<&Pattern>, conditions: &[FieldCondition]) -> bool {
     let line = without_escapes(line);
-    if grep.is_some_and(|grep| !grep.is_match(&line)) {
+    if grep.is_some_and(|grep| !pattern_matches(grep, &line)) {
         return false;
     }
     if conditions.is_empty() {
@@ -25,6 +25,15 @@ pub fn line_matches(line: &[u8], grep: Option<&Pattern>, conditions: &[FieldCond
     let text = String::from_utf8_lossy(&line);
     let fields = LineFields::parse(&text);
     conditions.iter().all(|condition| condition.holds(&fields))
+}
+
+/// Tries the line as it was written, and as it is shown.
+fn pattern_matches(grep: &Pattern, line: &[u8]) -> bool {
+    let returns = line.iter().rev().take_while(|byte| **byte == b'\r').count();
+    let trimmed = &line[..line.len() - returns];
+    grep.is_match(line)
+        || (returns > 0 && grep.is_match(trimmed))
+        || json_unescaped(trimmed).is_some_and(|decoded| grep.is_match(&decoded))
 }
 
 /// A condition on a field. It never holds for a line without that field.
@@ -146,7 +155,10 @@ impl FieldCondition {
 
     fn compare(&self, value: &str) -> Option<Ordering> {
         match self.operand {
-            Operand::Number(wanted) => number(value)?.partial_cmp(&wanted),
+            Operand::Number(wanted) => match (value.parse::<i128>(), self.value.parse::<i128>()) {
+                (Ok(found), Ok(exact)) => Some(found.cmp(&exact)),
+                _ => number(value)?.partial_cmp(&wanted),
+            },
             Operand::Nanoseconds(wanted) => {
                 // The unit may be in the name: `duration_ms`.
                 let unit = self.name.rsplit(['_', '.']).next().and_then(unit_nanoseconds);
@@ -237,6 +249,8 @@ mod tests {
             (json, false, "level>error;level!=err;http.status<500;http=x;n=1;n!=1;took_ms>2s;t>1"),
             (logfmt, true, r#"level=warn;msg=no "answer" yet;to="a,b";took>62s;err=<nil>;to!=a"#),
             (logfmt, false, "done=;took>=63s;level<warn;level=warn,to=a"),
+            (r#"{"id":1234567890123456789}"#, true, "id>1234567890123456788;id>1.5"),
+            ("id=1234567890123456789", false, "id<=1234567890123456788"),
             ("level=info", false, "level=notice"),
             ("level=audit", true, "level=audit;level!=info"),
         ] {
@@ -264,5 +278,21 @@ mod tests {
         let line = b"\x1b[31mERROR\x1b[0m payment";
         let finds = |text: &str| line_matches(line, Some(&text.parse().unwrap()), &[]);
         assert!(finds("^ERROR payment") && !finds("31"));
+    }
+
+    #[test]
+    fn a_pattern_matches_a_line_as_it_is_shown() {
+        let json = r#"{"a":"\"caf\u00e9\" \u003cnil\u003e \ud83d\ude00","b":"\\u0041"}"#;
+        for (line, pattern, expected) in [
+            (json, "\"café\" <nil> \u{1f600}", true),
+            (json, "u00e9", true),
+            (json, "\"A\"", false),
+            ("\"\\x\" \"\\", "y", false),
+            ("crlf\r", "crlf$", true),
+            ("a\x1b(Bb\x1b=c\x1b)0d\x1b]0;t\x07e\x1b]8;;u\x1b\\f\x1b7", "^abcdef$", true),
+        ] {
+            let found = line_matches(line.as_bytes(), Some(&pattern.parse().unwrap()), &[]);
+            assert_eq!(found, expected, "{pattern}");
+        }
     }
 }

@@ -12,5 +12,6 @@ test('colours are kept and nothing else', () => {
       .map((piece) => piece.text)
       .join('');
   expect(text('\x1b]0;title\x07x\x1b[2Jy\x07z\r')).toBe('xyz');
+  expect(text('a\x1b(Bb\x1b=c\x1b)0d\x1b]8;;u\x1b\\e\x1b7')).toBe('abcde');
   expect(pieces('')).toEqual([]);
 });

@@ -6,7 +6,7 @@ export interface Piece {
 }
 
 const SEQUENCE =
-  /\x1b\[([0-9;]*)m|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\x1b\[[0-?]*[ -/]*[@-~]|\x1b[@-Z\\-_]|[\x00-\x08\x0b-\x1f\x7f]/g;
+  /\x1b\[([0-9;]*)m|\x1b[\]PX^_][^\x07\x1b]*\x07?|\x1b\[[0-?]*[ -/]*[@-~]|\x1b[ -/]*[0-~]|[\x00-\x08\x0b-\x1f\x7f]/g;
 const COLORS = ['black', 'red', 'green', 'yellow', 'blue', 'magenta', 'cyan', 'white'];
 
 export function pieces(line: string): Piece[] {
