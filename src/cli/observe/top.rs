@@ -253,7 +253,7 @@ fn changes(reply: &UsageReply, what: Option<&TopSelection>, output: &Output) -> 
         };
         [
             sparkline(&history.cpu).into(),
-            text(peak(&history.cpu), two_digits).into(),
+            text(peak(&history.cpu), used_cores).into(),
             sparkline(&history.memory).into(),
             text(peak(&history.memory), |bytes| rounded(bytes as u64)).into(),
         ]
@@ -305,9 +305,15 @@ fn sparkline(values: &[Option<f64>]) -> String {
     values.chunks(values_per_column(values)).map(bar).collect()
 }
 
-/// Cores with two decimals.
-fn two_digits(number: f64) -> String {
-    format!("{number:.2}")
+/// Cores with two decimals, or four for less than a hundredth.
+fn used_cores(number: f64) -> String {
+    if number <= 0.0 || number >= 0.01 {
+        format!("{number:.2}")
+    } else if number >= 0.0001 {
+        format!("{number:.4}")
+    } else {
+        "<0.0001".to_owned()
+    }
 }
 
 fn node_cells(row: &NodeUse, output: &Output) -> Vec<Cell> {
@@ -315,7 +321,7 @@ fn node_cells(row: &NodeUse, output: &Output) -> Vec<Cell> {
     let mut cells: Vec<Cell> = vec![row.node.clone().into(), Cell::state(&row.state)];
     match &row.usage {
         Some(usage) => cells.extend([
-            share(two_digits(usage.cpu_used), cores(has.cpu_milli)).into(),
+            share(used_cores(usage.cpu_used), cores(has.cpu_milli)).into(),
             share(rounded(usage.memory_used), bytes(has.memory)).into(),
             share(rounded(usage.disk_used), rounded(has.disk)).into(),
             Cell::number(usage.containers_running),
@@ -338,7 +344,7 @@ fn allocation_cells(row: &AllocationUse) -> Vec<Cell> {
         row.id.clone().into(),
         row.node.clone().into(),
         Cell::state(&row.state),
-        share(two_digits(row.cpu), bounds(cpu, cores)).into(),
+        share(used_cores(row.cpu), bounds(cpu, cores)).into(),
         // A host without the memory controller reports zero.
         share(amount(row.memory).map_or("-".to_owned(), rounded), bounds(memory, bytes)).into(),
     ]
@@ -414,5 +420,13 @@ mod tests {
         let all = describe(&past, job.as_ref(), &output);
         assert!(all.contains("▅█") && all.contains("1.00") && all.contains("1.0Ki"), "{all}");
         assert!(all.ends_with("each column is 1m; curves begin at zero"), "{all}");
+    }
+
+    #[test]
+    fn small_cpu_usage_is_not_shown_as_zero() {
+        assert_eq!(
+            [0.0, 0.00002, 0.0031, 0.256].map(used_cores),
+            ["0.00", "<0.0001", "0.0031", "0.26"]
+        );
     }
 }
