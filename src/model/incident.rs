@@ -17,10 +17,13 @@ pub struct ExitLog {
     pub count: u32,
     /// Those that were failures.
     pub failures: u32,
-    /// Those with a kill for memory.
+    /// Kills for memory, with or without an exit.
     pub oom_kills: u32,
     /// The last ones, oldest first.
     pub last: Vec<ExitRecord>,
+    /// The kills for memory without an exit: their number, and when the last was noticed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub survived: Option<(u32, Timestamp)>,
 }
 
 /// One exit of a task.
@@ -43,6 +46,17 @@ impl ExitLog {
         self.truncate();
     }
 
+    /// Adds kills for memory of processes whose task kept running.
+    pub fn record_survived(&mut self, count: u32, at: Timestamp) {
+        self.oom_kills = self.oom_kills.saturating_add(count);
+        self.survived = Some((self.survived_kills().saturating_add(count), at));
+    }
+
+    /// The number of kills for memory without an exit.
+    pub fn survived_kills(&self) -> u32 {
+        self.survived.map_or(0, |(count, _)| count)
+    }
+
     /// Cuts it to the limits of a report.
     pub fn truncate(&mut self) {
         self.last.drain(..self.last.len().saturating_sub(EXITS_REPORTED_MAX));
@@ -58,7 +72,9 @@ impl ExitLog {
             return self.clone();
         };
         let count = self.count - before.count;
+        let survived = self.survived_kills().saturating_sub(before.survived_kills());
         Self {
+            survived: self.survived.filter(|_| survived > 0).map(|(_, at)| (survived, at)),
             count,
             failures: self.failures.saturating_sub(before.failures),
             oom_kills: self.oom_kills.saturating_sub(before.oom_kills),
@@ -79,6 +95,12 @@ pub struct Incident {
     pub restarts: u32,
     pub oom_kills: u32,
     pub last: TaskFailure,
+    /// Kills for memory without an exit; part of `oom_kills`, but not of `failures`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survived_kills: Option<u32>,
+    /// If `last` is such a kill: `reported_at` and `last` as of the last failed exit or start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_exit: Option<Box<(Timestamp, TaskFailure)>>,
 }
 
 /// A failure of a task, which outlives its allocation.
@@ -98,6 +120,14 @@ pub struct TaskFailure {
 }
 
 impl Incident {
+    /// The last failed exit or start, and when it was reported.
+    pub fn last_exit(&self) -> Option<(Timestamp, &TaskFailure)> {
+        match self.earlier_exit.as_deref() {
+            Some((at, exit)) => Some((*at, exit)),
+            None => (self.failures > 0).then_some((self.reported_at, &self.last)),
+        }
+    }
+
     /// Whether the job has not been quiet for long enough.
     pub fn is_ongoing(&self, now: Timestamp) -> bool {
         now.since(self.reported_at) < Millis(INCIDENT_QUIET_MS)

@@ -155,7 +155,7 @@ pub const MEASURED: &[(&str, &str)] = &[
     ("container_network_transmit_errors_total", "Errors while sending"),
     ("container_network_transmit_packets_dropped_total", "Packets dropped while sending"),
     ("container_network_transmit_packets_total", "Packets sent"),
-    ("container_oom_events_total", "Kills for lack of memory, across the allocation's restarts"),
+    ("container_oom_events_total", "Kills for lack of memory, over all placements on the node"),
     ("container_processes", "Processes"),
     ("container_spec_cpu_period", "Period of the CPU limit, in microseconds"),
     ("container_spec_cpu_quota", "CPU limit, in microseconds per period; absent: none"),

@@ -396,6 +396,8 @@ pub enum AllocChange {
     GaveUp,
     /// One of its tasks has exited. Another event follows with the effect on the allocation.
     Exited,
+    /// A process of one of its tasks was killed for memory, and the task kept running.
+    OomKill,
 }
 
 /// A change of a node.

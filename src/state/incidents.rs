@@ -33,13 +33,30 @@ impl FailureHistory {
     fn add_failures(&mut self, exits: &ExitLog, last: TaskFailure, now: Timestamp) {
         let first_at = exits.last.iter().find(|exit| exit.failed).map_or(last.at, |exit| exit.at);
         let (failures, oom_kills) = (exits.failures, exits.oom_kills);
-        let mut incident =
-            Incident { first_at, reported_at: now, failures, restarts: 0, oom_kills, last };
+        let survived_kills = exits.survived.map(|(count, _)| count);
+        let mut incident = Incident {
+            first_at,
+            reported_at: now,
+            failures,
+            restarts: 0,
+            oom_kills,
+            last,
+            survived_kills,
+            earlier_exit: None,
+        };
         if let Some(ongoing) = self.incidents.pop_if(|newest| newest.is_ongoing(now)) {
             incident.first_at = first_at.min(ongoing.first_at);
             incident.failures = failures.saturating_add(ongoing.failures);
             incident.oom_kills = oom_kills.saturating_add(ongoing.oom_kills);
             incident.restarts = ongoing.restarts;
+            incident.survived_kills = survived_kills
+                .into_iter()
+                .chain(ongoing.survived_kills)
+                .reduce(u32::saturating_add);
+            incident.earlier_exit =
+                ongoing.last_exit().filter(|_| failures == 0).map(|(at, exit)| {
+                    Box::new((at, TaskFailure { output_tail: String::new(), ..exit.clone() }))
+                });
         }
         self.incidents.iter_mut().for_each(|older| older.last.output_tail = String::new());
         self.incidents.push(incident);
@@ -100,6 +117,16 @@ fn inferred_exits(task: &TaskState, failures: u32, now: Timestamp) -> ExitLog {
     ExitLog { count: failures, failures, ..exits }
 }
 
+/// The kills for memory without an exit, as one failure.
+fn survived_failure(exits: &ExitLog) -> Option<ExitRecord> {
+    let (count, at) = exits.survived?;
+    let reason = match count {
+        1 => "out of memory: a child process was killed".to_owned(),
+        _ => format!("out of memory: {count} child processes were killed"),
+    };
+    Some(ExitRecord { at, failed: true, reason })
+}
+
 impl ApplyContext<'_> {
     /// Records the exits that a report adds to an allocation.
     pub(super) fn record_exits(&mut self, before: &Allocation, alloc: &Allocation) {
@@ -119,8 +146,9 @@ impl ApplyContext<'_> {
             if exits.failures == 0 && exits.oom_kills == 0 {
                 continue;
             }
-            let last = exits.last.iter().rfind(|exit| exit.failed && alloc.grant.attempt.is_none());
-            let last = last.map(|exit| TaskFailure {
+            let survived = survived_failure(&exits);
+            let last = exits.last.iter().rfind(|exit| exit.failed).or(survived.as_ref());
+            let last = last.filter(|_| alloc.grant.attempt.is_none()).map(|exit| TaskFailure {
                 at: exit.at,
                 alloc: alloc.id,
                 index: alloc.index,
@@ -128,7 +156,11 @@ impl ApplyContext<'_> {
                 node: alloc.node.clone(),
                 task: name.clone(),
                 reason: exit.reason.clone(),
-                output_tail: task.output_tail.clone(),
+                output_tail: if exits.failures > 0 {
+                    task.output_tail.clone()
+                } else {
+                    String::new()
+                },
             });
             self.update_failure_history(alloc, |history, job| {
                 history.oom_kills = history.oom_kills.saturating_add(exits.oom_kills.into());
@@ -150,6 +182,10 @@ impl ApplyContext<'_> {
     }
 
     fn emit_exits(&mut self, alloc: &Allocation, task: &str, exits: &ExitLog) {
+        if let Some(kill) = survived_failure(exits) {
+            let reason = Reason::TaskFailed { task: task.into(), how: kill.reason.into() };
+            self.emit(alloc_event(alloc, AllocChange::OomKill, reason));
+        }
         let count = exits.count.saturating_sub(exits.last.len() as u32);
         let omitted = (count > 0).then(|| Reason::ExitsOmitted { task: task.into(), count });
         let listed = exits.last.iter().map(|exit| {

@@ -18,7 +18,7 @@ pub struct EventRow {
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
     /// `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
-    /// `status`, `health`, `exited`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
+    /// `status`, `health`, `exited`, `oom`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
     /// `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,
     /// `deleted`. Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
     /// `refused`. Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`,

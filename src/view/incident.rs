@@ -17,7 +17,7 @@ pub struct IncidentRow {
     pub first_at: Time,
     /// The last failure.
     pub last_at: Time,
-    /// Failed exits and starts.
+    /// Failed exits and starts, and child processes killed for memory.
     pub failures: u32,
     /// Kills for memory among them.
     pub oom_kills: u32,

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::oom::GroupKills;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{ListedTask, RuntimeError, TaskCondition};
 use crate::model::allocation::{AllocReport, Assignment};
 use crate::model::image::Image;
 use crate::model::name::AllocId;
-use crate::model::time::Millis;
+use crate::model::time::{Millis, Timestamp};
 
 /// An event for [`AllocReconciler`](super::AllocReconciler).
 #[derive(Debug, Clone)]
@@ -53,6 +54,8 @@ pub(crate) enum Event {
     Warning { key: TaskKey, text: String },
     /// A task's own metrics were read; `error` is empty if that worked.
     Scraped { key: TaskKey, error: String },
+    /// The kernel's count of kills for memory was read, in the run that began at `started_at`.
+    KillsRead { key: TaskKey, started_at: Option<Timestamp>, kills: GroupKills },
     /// The agent stream was lost, after this time without a message. [`Event::Sync`] follows on
     /// reconnect.
     Disconnected { silent_for: Millis },

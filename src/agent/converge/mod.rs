@@ -10,6 +10,7 @@
 //! interprets results, `checks` reacts to health checks, `disconnect` handles lost contact with the
 //! servers, `ended` deletes ended allocations, `start_order` delays starts after a reboot, and
 //! `unknown` answers stop orders for allocations that the agent does not know.
+//! `oom` counts kills for memory.
 
 mod results;
 mod alloc;
@@ -18,6 +19,7 @@ mod checks;
 mod ended;
 mod event;
 mod machine;
+mod oom;
 mod start_order;
 mod task;
 mod unknown;
@@ -28,3 +30,4 @@ mod tests;
 pub(super) use alloc::Alloc;
 pub(super) use event::{Action, AssignmentSnapshot, CheckKind, CheckOutcome, Event, StopOrder};
 pub(super) use machine::AllocReconciler;
+pub(super) use oom::GroupKills;

@@ -92,6 +92,9 @@ impl AllocReconciler {
             Event::Scraped { key, error } => {
                 self.update_task(&key, |task, _| task.state.scrape_error = error);
             }
+            Event::KillsRead { key, started_at, kills } => {
+                self.on_kills_read(now, &key, started_at, kills);
+            }
             Event::Sync(_)
             | Event::Orders { .. }
             | Event::Listed { .. }
@@ -260,7 +263,7 @@ impl AllocReconciler {
     }
 
     /// Handles the end of a run: a failure, a success, or the stop that was requested.
-    fn on_exit(&mut self, now: Timestamp, key: &TaskKey, exit: TaskExit) {
+    fn on_exit(&mut self, now: Timestamp, key: &TaskKey, mut exit: TaskExit) {
         let Some(alloc) = self.allocs.get(&key.alloc) else { return };
         let (wanted, batch) = (alloc.should_run(), alloc.is_batch());
         let may_end = batch || alloc.assignment.spec.restart.until_success;
@@ -277,6 +280,7 @@ impl AllocReconciler {
             if !std::mem::take(&mut task.live) {
                 return None;
             }
+            let is_new_kill = task.attribute_kill(now, &mut exit);
             let asked = std::mem::take(&mut task.asked);
             // A batch task that handles the stop signal may exit with 0 before its work is done.
             let is_complete = may_end && exit.code == 0 && !(batch && task.kill.is_some());
@@ -300,7 +304,7 @@ impl AllocReconciler {
             };
             let record =
                 ExitRecord { at: exit.finished_at.unwrap_or(now), failed, reason: how.clone() };
-            task.state.exits.get_or_insert_default().record(record, exit.oom_killed);
+            task.state.exits.get_or_insert_default().record(record, is_new_kill);
             if !wanted {
                 if keep_tail {
                     task.state.output_tail = exit.tail;

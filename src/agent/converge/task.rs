@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Action;
 use super::checks::ReportThrottles;
+use super::oom::CountedKills;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::ListedTask;
 use crate::model::allocation::{Assignment, CheckResult, Health, TaskPhase, TaskState};
@@ -120,6 +121,8 @@ pub(crate) struct Task {
     pub(super) recent: VecDeque<Timestamp>,
     /// The earliest time of the next start.
     pub(super) next_start: Timestamp,
+    #[serde(default)]
+    pub(super) kills: CountedKills,
     pub(super) health: Health,
     pub(super) state: TaskState,
 }
@@ -171,6 +174,7 @@ impl Task {
             run: 0,
             recent: VecDeque::new(),
             next_start: Timestamp(0),
+            kills: CountedKills::default(),
             health: Health::Unknown,
             state: TaskState::default(),
         }
@@ -203,7 +207,7 @@ impl Task {
         self.state.restarts
     }
 
-    /// Exits with a kill for memory since it was placed.
+    /// Kills for memory since it was placed.
     pub(crate) fn oom_kills(&self) -> u32 {
         self.state.exits.as_ref().map_or(0, |exits| exits.oom_kills)
     }

@@ -12,6 +12,7 @@ mod adopted;
 mod disconnect;
 mod checks;
 mod ended;
+mod oom;
 mod restarted;
 mod unknown;
 

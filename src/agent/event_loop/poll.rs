@@ -123,12 +123,14 @@ impl EventLoop {
         views.collect()
     }
 
-    /// The running tasks, as they are measured.
+    /// The tasks to measure: those that run, or have had a kill for memory.
     pub(super) fn targets(&self) -> Vec<MeasureTarget> {
         let mut targets = Vec::new();
         for (alloc, known) in self.converge.allocs() {
             let assignment = &known.assignment;
-            for (name, task) in known.tasks.iter().filter(|(_, task)| task.running()) {
+            for (name, task) in
+                known.tasks.iter().filter(|(_, task)| task.running() || task.oom_kills() > 0)
+            {
                 let Some(spec) = assignment.spec.tasks.iter().find(|spec| spec.name == *name)
                 else {
                     continue;
@@ -152,6 +154,7 @@ impl EventLoop {
                     groups: groups.unwrap_or_default(),
                     started_at: task.started_at(),
                     restarts: task.restarts(),
+                    is_running: task.running(),
                     oom_kills: task.oom_kills(),
                     metrics,
                 });

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use super::proc_files::{TICKS_PER_SECOND, field, number};
 use super::series::SampleGroup;
-use super::task_history::GroupKills;
 use crate::agent::cgroup;
+use crate::agent::converge::GroupKills;
 use crate::agent::usage::UsageSample;
 
 /// The kernel represents "no limit" by a number larger than any host's memory.

@@ -68,16 +68,30 @@ impl MeasurementLoop {
             if self.events.send(Event::Targets { reply }).await.is_err() {
                 return;
             }
-            let Ok(targets) = targets.await else { return };
+            let Ok(mut targets) = targets.await else { return };
             let (services, own) = (self.services.clone(), self.own);
-            let (mut own_reader, seen) = (reader.take().unwrap_or_default(), targets.clone());
+            let mut own_reader = reader.take().unwrap_or_default();
+            let kills =
+                targets.iter().map(|one| (one.group().labels, one.key.alloc, one.oom_kills));
+            own_reader.history.count_kills(kills, at / 1000);
+            targets.retain(|target| target.is_running);
+            let seen = targets.clone();
             let read = tokio::task::spawn_blocking(move || {
-                let groups = own_reader.read(&seen, services.as_ref(), own, at / 1000);
-                (own_reader, groups)
+                let (groups, events) = own_reader.read(&seen, services.as_ref(), own, at / 1000);
+                (own_reader, groups, events)
             });
+            // Kills are reported without waiting for slow scrapes.
+            let sender = self.events.clone();
+            let read = async move {
+                let (back, groups, events) = read.await.ok()?;
+                for event in events {
+                    sender.send(Event::Reconcile(event)).await.ok()?;
+                }
+                Some((back, groups))
+            };
             let pages = join_all(targets.iter().map(|target| scrape(target, self.scrape_series)));
             let (read, pages) = tokio::join!(read, pages);
-            let Ok((back, mut groups)) = read else { continue };
+            let Some((back, mut groups)) = read else { continue };
             reader = Some(back);
             for (target, page) in targets.iter().zip(pages) {
                 let Some((group, outcome)) = page else { continue };
@@ -146,7 +160,8 @@ impl KernelReader {
         services: Option<&Services>,
         own: Option<IpAddr>,
         now: i64,
-    ) -> Vec<SampleGroup> {
+    ) -> (Vec<SampleGroup>, Vec<converge::Event>) {
+        let mut events = Vec::new();
         let mut groups = vec![self.host.measure(now)];
         let here = namespace_of("self");
         // By the inodes of their namespaces.
@@ -156,18 +171,24 @@ impl KernelReader {
         for (number, target) in targets.iter().enumerate() {
             let mut group = target.group();
             let cgroup = CgroupReader::find(Path::new(ROOT), &target.groups);
-            let kills = cgroup.as_ref().and_then(CgroupReader::oom_kills);
-            self.history.running(target, kills, now, &mut group);
+            self.history.running(now, &mut group);
             if let Some(bytes) = target.disk_used {
                 group.add("container_fs_usage_bytes", bytes as f64);
             }
             if let Some(used) = cgroup {
                 used.measure(&mut group, Path::new(BLOCK_DEVICES));
+                let kills =
+                    used.oom_kills().filter(|kills| kills.count > 0 || target.oom_kills > 0);
                 let processes = used.processes();
                 if let Some(processes) = &processes {
                     group.add("container_processes", processes.len() as f64);
                 }
                 let processes = processes.unwrap_or_default();
+                // Without processes, the exit reports the kill.
+                if let Some(kills) = kills.filter(|_| !processes.is_empty()) {
+                    let (key, started_at) = (target.key.clone(), target.started_at);
+                    events.push(converge::Event::KillsRead { key, started_at, kills });
+                }
                 let network = processes.first().and_then(|first| {
                     let network = namespace_of(&first.to_string())?;
                     Some((*first, network))
@@ -209,7 +230,7 @@ impl KernelReader {
             }
         }
         groups.extend(self.history.ended(now));
-        groups
+        (groups, events)
     }
 }
 

@@ -1,4 +1,4 @@
-//! A running task as it is measured.
+//! A task as it is measured.
 
 use crate::agent::launch_spec::TaskKey;
 use crate::model::job::{MetricsSource, TaskRuntime};
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use super::series::names::{JOB, NAME, PROJECT, REPLICA, TASK};
 use super::series::{SampleGroup, job_label};
 
-/// A running task as it is measured.
+/// A task as it is measured.
 #[derive(Debug, Clone)]
 pub(crate) struct MeasureTarget {
     pub(crate) key: TaskKey,
@@ -20,7 +20,9 @@ pub(crate) struct MeasureTarget {
     pub(crate) groups: Vec<String>,
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) restarts: u32,
-    /// Its exits for lack of memory in this allocation.
+    /// If not, only its kills are counted.
+    pub(crate) is_running: bool,
+    /// Its kills for memory in this allocation.
     pub(crate) oom_kills: u32,
     /// Bytes of its files, if they have been measured.
     pub(crate) disk_used: Option<u64>,

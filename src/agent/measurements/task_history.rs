@@ -3,94 +3,100 @@
 use std::collections::BTreeMap;
 
 use super::series::SampleGroup;
-use super::target::MeasureTarget;
-use crate::agent::launch_spec::TaskKey;
+use crate::model::name::AllocId;
 
+const KILLS: &str = "container_oom_events_total";
 const LAST_SEEN: &str = "container_last_seen";
 /// How long an ended task keeps that series. Rules such as `time() - container_last_seen > 60`
 /// count on Prometheus' lookback of five minutes; queries here look back one.
 const LAST_SEEN_SECONDS: i64 = 240;
-/// How long the kills of a task are remembered while it waits for its restart.
+/// How long the kills of a task are reported while it waits for its restart or replacement.
 const KILLS_SECONDS: i64 = 3600;
 
-/// The kills for memory that a control group has counted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct GroupKills {
-    /// Identifies the group: a restart may keep it, or create another with the same path.
-    pub(super) inode: u64,
-    pub(super) count: u64,
-}
+/// The labels of a task, which its replacement may share.
+type TaskLabels = Vec<(String, String)>;
 
-/// Counts the kills of a task from two sources that overlap: the kernel's counter, which may end
-/// before it is read, and the task's exits, which lack the kills that it has survived.
+/// The kills of a replica's task, over its placements on this node.
 #[derive(Debug, Default)]
 struct KillCounter {
-    group: Option<GroupKills>,
-    /// Kills in earlier groups.
-    earlier_kills: u64,
-    /// Exits for memory in earlier groups.
-    earlier_exits: u64,
+    total: u64,
+    /// What the total includes of each allocation, and the last round that listed it.
+    counted: BTreeMap<AllocId, (u32, i64)>,
+    /// The round that reports 0, so that `increase()` sees a kill before the first measurement.
+    zero_at: Option<i64>,
+    /// When it last ran or was killed.
+    active_at: i64,
 }
 
 impl KillCounter {
-    fn total(&self, exits: u64) -> u64 {
-        let counted = self.group.map_or(0, |group| group.count);
-        self.earlier_kills + counted.max(exits.saturating_sub(self.earlier_exits))
+    fn value(&self, now: i64) -> f64 {
+        if self.zero_at == Some(now) { 0.0 } else { self.total as f64 }
     }
 
-    fn update(&mut self, exits: u64, group: Option<GroupKills>) -> u64 {
-        match (self.group, group) {
-            (Some(old), Some(new)) if old.inode != new.inode => {
-                (self.earlier_kills, self.earlier_exits) = (self.total(exits), exits);
-            }
-            // Its count may include those exits.
-            (None, Some(new)) => {
-                self.earlier_exits = exits.saturating_sub(new.count);
-                self.earlier_kills = self.earlier_exits;
-            }
-            _ => {}
-        }
-        self.group = group.or(self.group);
-        self.total(exits)
+    fn is_recent(&self, now: i64) -> bool {
+        self.total > 0 && (now - self.active_at).abs() <= KILLS_SECONDS
     }
 }
 
 /// What is remembered of tasks between rounds. Times are in seconds since 1970.
 #[derive(Debug, Default)]
 pub(super) struct TaskHistory {
-    kills: BTreeMap<TaskKey, (i64, KillCounter)>,
-    /// By labels, which a replacement may share.
-    last_seen: BTreeMap<Vec<(String, String)>, i64>,
+    kills: BTreeMap<TaskLabels, KillCounter>,
+    last_seen: BTreeMap<TaskLabels, i64>,
+    /// False in the first round, whose series may continue those from before the agent's restart.
+    has_counted: bool,
 }
 
 impl TaskHistory {
-    /// Adds the series of a running task.
-    pub(super) fn running(
+    /// Takes the kills of running and ended tasks; to be called first in a round.
+    pub(super) fn count_kills(
         &mut self,
-        target: &MeasureTarget,
-        kills: Option<GroupKills>,
+        tasks: impl Iterator<Item = (TaskLabels, AllocId, u32)>,
         now: i64,
-        group: &mut SampleGroup,
     ) {
-        let (seen, counter) = self.kills.entry(target.key.clone()).or_default();
-        *seen = now;
-        let total = counter.update(u64::from(target.oom_kills), kills);
-        group.add("container_oom_events_total", total as f64);
+        let zero_at = self.has_counted.then_some(now);
+        self.has_counted = true;
+        for (labels, alloc, kills) in tasks {
+            let counter = self
+                .kills
+                .entry(labels)
+                .or_insert_with(|| KillCounter { zero_at, ..KillCounter::default() });
+            let (before, _) = counter.counted.insert(alloc, (kills, now)).unwrap_or_default();
+            if kills > before {
+                counter.total += u64::from(kills - before);
+                counter.active_at = now;
+            }
+        }
+        self.kills.retain(|_, counter| {
+            counter.counted.retain(|_, (_, listed)| *listed == now);
+            !counter.counted.is_empty() || counter.is_recent(now)
+        });
+    }
+
+    /// Adds the series of a running task.
+    pub(super) fn running(&mut self, now: i64, group: &mut SampleGroup) {
+        if let Some(counter) = self.kills.get_mut(&group.labels) {
+            counter.active_at = now;
+            group.add(KILLS, counter.value(now));
+        }
         group.add(LAST_SEEN, now as f64);
         self.last_seen.insert(group.labels.clone(), now);
     }
 
     /// The series of tasks that have ended recently; to be called last in a round.
     pub(super) fn ended(&mut self, now: i64) -> Vec<SampleGroup> {
-        self.kills.retain(|_, (seen, _)| (now - *seen).abs() <= KILLS_SECONDS);
         self.last_seen.retain(|_, seen| (0..=LAST_SEEN_SECONDS).contains(&(now - *seen)));
-        let ended = self.last_seen.iter().filter(|(_, seen)| **seen < now);
-        let groups = ended.map(|(labels, seen)| {
-            let mut group = SampleGroup { labels: labels.clone(), samples: Vec::new() };
-            group.add(LAST_SEEN, *seen as f64);
-            group
-        });
-        groups.collect()
+        let seen = self.last_seen.iter().map(|(labels, seen)| (labels, LAST_SEEN, *seen as f64));
+        let kills = self.kills.iter().filter(|(_, counter)| counter.is_recent(now));
+        let kills = kills.map(|(labels, counter)| (labels, KILLS, counter.value(now)));
+        let mut groups: BTreeMap<&TaskLabels, SampleGroup> = BTreeMap::new();
+        for (labels, name, value) in seen.chain(kills) {
+            if self.last_seen.get(labels) != Some(&now) {
+                let empty = || SampleGroup { labels: labels.clone(), samples: Vec::new() };
+                groups.entry(labels).or_insert_with(empty).add(name, value);
+            }
+        }
+        groups.into_values().collect()
     }
 }
 
@@ -98,26 +104,26 @@ impl TaskHistory {
 mod tests {
     use super::*;
 
-    /// A round has the exits, the group's inode (0: not found), and its count.
-    fn totals<const N: usize>(rounds: [(u64, u64, u64); N]) -> [u64; N] {
-        let mut counter = KillCounter::default();
-        rounds.map(|(exits, inode, count)| {
-            counter.update(exits, (inode > 0).then_some(GroupKills { inode, count }))
-        })
-    }
-
     #[test]
-    fn each_kill_counts_once_across_restarts() {
-        // The group ends before it is read.
-        assert_eq!(totals([(0, 1, 0), (1, 2, 0), (3, 4, 0), (3, 4, 1)]), [0, 1, 3, 4]);
-        // The kill is read first, and the exit follows.
-        assert_eq!(totals([(0, 1, 1), (1, 0, 0), (1, 2, 0)]), [1, 1, 1]);
-        // Restarts keep the group.
-        assert_eq!(totals([(1, 1, 1), (2, 1, 2), (2, 1, 3)]), [1, 2, 3]);
-        // Children are killed, and the task restarts for another reason.
-        assert_eq!(totals([(0, 1, 2), (0, 2, 0), (1, 3, 0)]), [2, 2, 3]);
-        // The group is found late.
-        assert_eq!(totals([(2, 0, 0), (2, 5, 0), (2, 5, 1)]), [2, 2, 3]);
+    fn kills_start_at_zero_and_continue_across_placements() {
+        let mut history = TaskHistory::default();
+        let mut round = |now: i64, tasks: &[(u64, u32)], runs: bool| {
+            history.count_kills(
+                tasks.iter().map(|(id, kills)| (Vec::new(), AllocId(*id), *kills)),
+                now,
+            );
+            let mut group = SampleGroup { labels: Vec::new(), samples: Vec::new() };
+            if runs {
+                history.running(now, &mut group);
+            }
+            history.ended(now).first().unwrap_or(&group).samples.first().map(|one| one.value)
+        };
+        assert_eq!(round(0, &[], false), None);
+        assert_eq!(round(15, &[(1, 1)], false), Some(0.0));
+        assert_eq!(round(30, &[(1, 1)], false), Some(1.0));
+        assert_eq!(round(45, &[(1, 1), (2, 0)], true), Some(1.0));
+        assert_eq!(round(60, &[(2, 2)], true), Some(3.0));
+        assert_eq!(round(61 + KILLS_SECONDS, &[(2, 2)], false), None);
     }
 
     #[test]

@@ -97,7 +97,7 @@ fn is_failure(event: &Event) -> bool {
             AllocChange::Exited => !matches!(message, Reason::TaskExited { .. }),
             AllocChange::Status => matches!(status, AllocStatus::Failed | AllocStatus::Lost),
             AllocChange::Health => *health == Health::Unhealthy,
-            other => *other == AllocChange::GaveUp,
+            other => matches!(other, AllocChange::GaveUp | AllocChange::OomKill),
         },
         Event::RunChanged { change, message, .. } => {
             *change == RunEvent::Refused || message.is_failure()
@@ -314,6 +314,7 @@ fn alloc_change_name(change: AllocChange) -> &'static str {
         AllocChange::Moving => "moving",
         AllocChange::GaveUp => "gave up",
         AllocChange::Exited => "exited",
+        AllocChange::OomKill => "oom",
     }
 }
 

@@ -30,14 +30,19 @@ fn span(length: Millis) -> String {
 /// For example `restarted 14 times in 8 minutes; last: exit code 1`.
 pub(super) fn summary(job: &Job, incident: &Incident) -> String {
     let Incident { first_at, failures, restarts, oom_kills, last, .. } = incident;
+    let survived = incident.survived_kills.unwrap_or(0);
     let mut text = match restarts {
+        _ if *failures == 0 => format!("lost a process {}", times(survived)),
         0 => format!("failed {}", times(*failures)),
         _ => format!("restarted {}", times(*restarts)),
     };
-    if *failures > 1 {
+    if failures.saturating_add(survived) > 1 {
         text.push_str(&format!(" in {}", span(last.at.since(*first_at))));
-        if *oom_kills > 0 {
-            text.push_str(&format!(", killed for memory {}", times(*oom_kills)));
+        if *oom_kills > survived {
+            text.push_str(&format!(", killed for memory {}", times(oom_kills - survived)));
+        }
+        if *failures > 0 && survived > 0 {
+            text.push_str(&format!(", a child process killed for memory {}", times(survived)));
         }
     }
     let has_several = job.spec_of(last.version).tasks.len() > 1;
@@ -58,7 +63,7 @@ pub(crate) fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) ->
         job: id.name.to_string(),
         first_at: incident.first_at.into(),
         last_at: last.at.into(),
-        failures: incident.failures,
+        failures: incident.failures.saturating_add(incident.survived_kills.unwrap_or(0)),
         oom_kills: incident.oom_kills,
         ongoing: job.active() && incident.is_ongoing(now),
         summary: summary(job, incident),

@@ -51,6 +51,7 @@ pub(super) struct ReplicaCounts {
     unhealthy: u32,
     pub(super) stopping: u32,
     trouble: Option<String>,
+    scrape_warning: Option<String>,
 }
 
 /// The runs of a workflow that have not ended.
@@ -79,6 +80,7 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
         _ => job.replicas(),
     };
     let mut counts = ReplicaCounts { desired, ..ReplicaCounts::default() };
+    let mut has_scrape_error = false;
     for alloc in state.allocs_of(id) {
         if !alloc.ended() && (!alloc.is_active() || job.stopped) {
             counts.stopping += 1;
@@ -88,6 +90,7 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
         if !alloc.is_active() {
             continue;
         }
+        has_scrape_error |= alloc.tasks.values().any(|task| !task.scrape_error.is_empty());
         // Replicas on nodes that accept no new work don't count as desired.
         let counts_here = || state.node(&alloc.node).is_some_and(|node| node.is_schedulable());
         if job.spec().kind == JobKind::System && !counts_here() {
@@ -102,6 +105,9 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
         counts.unhealthy += u32::from(alloc.health == Health::Unhealthy || stumbled);
         counts.healthy += u32::from(alloc.available());
         counts.up_to_date += u32::from(alloc.available() && job.runs_current(alloc.version));
+    }
+    if has_scrape_error {
+        counts.scrape_warning = incident::scrape_warning(state, id);
     }
     let failing: Vec<&Allocation> = failing(state, id, job).collect();
     counts.failing = failing.len() as u32;
@@ -206,7 +212,7 @@ fn row_of(now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobR
             let desired = counts.desired;
             format!("{missing} of {desired} replicas not placed; see: orch status {id}")
         }
-        None => incident.clone().unwrap_or_default(),
+        None => incident.clone().or_else(|| counts.scrape_warning.clone()).unwrap_or_default(),
     };
     JobRow {
         project: id.project.to_string(),

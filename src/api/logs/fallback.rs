@@ -117,7 +117,7 @@ pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
         else {
             continue;
         };
-        if *alloc != id || *change == AllocChange::Exited {
+        if *alloc != id || matches!(change, AllocChange::Exited | AllocChange::OomKill) {
             continue;
         }
         if *change == AllocChange::Removed {

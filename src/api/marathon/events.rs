@@ -160,7 +160,7 @@ impl MarathonEventReader {
                 }
             }
             Event::DeploymentChanged { .. } => drop(self.emit_native_deployment(event)),
-            Event::AllocChanged { change: AllocChange::Exited, .. } => {}
+            Event::AllocChanged { change: AllocChange::Exited | AllocChange::OomKill, .. } => {}
             Event::AllocChanged { .. } => drop(self.emit_alloc_events(event)),
             Event::JobChanged { job, change: JobChange::Purged, .. } => {
                 self.terminated(job);

@@ -88,7 +88,10 @@ impl DirtySet {
         let job = match event {
             Event::JobChanged { job, .. } => job,
             Event::AllocChanged { job, change, .. }
-                if !matches!(change, AllocChange::Message | AllocChange::Exited) =>
+                if !matches!(
+                    change,
+                    AllocChange::Message | AllocChange::Exited | AllocChange::OomKill
+                ) =>
             {
                 job
             }

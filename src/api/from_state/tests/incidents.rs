@@ -134,6 +134,7 @@ fn a_failed_scrape_is_a_warning_while_it_lasts() {
         cluster.status_of(&id).warnings,
         ["can't scrape the metrics of billing.0: answered 404"]
     );
+    assert!(cluster.status_of(&id).row.message.starts_with("can't scrape"));
     cluster.report_task(AllocStatus::Running, |task| task.scrape_error.clear());
     assert!(cluster.status_of(&id).warnings.is_empty());
 }
@@ -145,4 +146,31 @@ fn a_replica_that_is_being_stopped_is_not_shown_as_running() {
     cluster.report(AllocStatus::Running, Health::Unknown, "");
     let last = event::row(cluster.state.events_after(0).unwrap().last().unwrap());
     assert_eq!((last.change.as_str(), last.state.as_deref()), ("health", Some("stopping")));
+}
+
+#[test]
+fn killed_child_processes_are_failures_without_an_exit() {
+    let (mut cluster, id) = running(THIRD);
+    let kill = |cluster: &mut Cluster| {
+        cluster.now = cluster.now + Millis::from_secs(15);
+        let now = cluster.now;
+        cluster.report_task(AllocStatus::Running, |task| {
+            task.exits.get_or_insert_default().record_survived(1, now)
+        });
+    };
+    kill(&mut cluster);
+    kill(&mut cluster);
+    let row = cluster.status_of(&id).row;
+    assert_eq!((row.restarts, row.oom_kills), (0, 2));
+    assert_eq!(
+        row.message,
+        "lost a process 2 times in 15 seconds; last: out of memory: a child process was killed"
+    );
+    assert_eq!(cluster.failures_with("memory").len(), 2);
+    assert_eq!(cluster.failures_with("exited"), []);
+
+    cluster.crash(1, "exit code 1", AllocStatus::Running);
+    kill(&mut cluster);
+    let incident = cluster.state.job(&id).unwrap().incidents().next().unwrap();
+    assert_eq!(incident.last_exit().unwrap().1.reason, "exit code 1");
 }

@@ -87,10 +87,10 @@ pub(super) fn crash_loops(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
     input.each_job(&|id, job| {
         let incident = job.ongoing_incident(input.now).filter(|_| is_long_running(job))?;
-        let last = &incident.last;
+        let (reported_at, last) = incident.last_exit()?;
         let is_in_use = job.runs_current(last.version)
             || state.alloc(last.alloc).is_some_and(|alloc| alloc.is_active());
-        let is_recent = input.now.since(incident.reported_at) < LOOP_QUIET;
+        let is_recent = input.now.since(reported_at) < LOOP_QUIET;
         let loops = if input.firing_for(id).is_some() {
             is_recent || !state.live_in(id, last.index).any(|alloc| is_stable(input, alloc))
         } else {
@@ -121,8 +121,13 @@ pub(super) fn oom_kills(input: &RuleInput) -> Vec<Condition> {
                 && alloc.tasks.values().any(was_killed)
                 && (alloc.is_active() || job.runs_current(alloc.version))
         })?;
+        let has_survived = killed
+            .tasks
+            .values()
+            .any(|task| task.exits.as_ref().is_some_and(|exits| exits.survived.is_some()));
+        let what = if has_survived { "a process" } else { "a task" };
         Some(failure_on(input, id, &killed.node).describe(
-            &format!("a task of {id} was killed: out of memory"),
+            &format!("{what} of {id} was killed: out of memory"),
             "Raise resources.memory in the job file, or find the leak",
             &format!("orch status {}", full_name(id)),
         ))

@@ -221,3 +221,19 @@ fn an_anomaly_fires_until_it_ends_or_its_job_stops() {
     s.stop();
     s.all_quiet();
 }
+
+#[test]
+fn killed_child_processes_are_no_crash_loop() {
+    let mut s = service(&["n1"], "replicas: 1");
+    for _ in 0..5 {
+        s.wait(15);
+        let now = s.now;
+        for alloc in s.live() {
+            s.report(&alloc, Running, |task| {
+                task.exits.get_or_insert_default().record_survived(1, now)
+            });
+        }
+    }
+    assert_eq!(s.fires("OutOfMemory").label("instance"), "n1");
+    s.quiet("CrashLoop");
+}
