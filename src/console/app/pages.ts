@@ -35,6 +35,14 @@ const runStatus = lazy(() => import('./pages/RunStatus.svelte'));
 const MENU = {
   Monitor: [
     { title: 'Overview', icon: 'overview', path: '/', scoped: true, view: () => Overview },
+    {
+      title: 'Alerts',
+      icon: 'alerts',
+      path: '/ui/alerts',
+      needs: ['read:alert'],
+      scoped: true,
+      view: lazy(() => import('./pages/Alerts.svelte')),
+    },
     { title: 'Map', icon: 'map', path: '/ui/map', scoped: true, view: () => Map },
     {
       title: 'Logs',
@@ -75,6 +83,14 @@ const MENU = {
       needs: ['read:project'],
       scoped: true,
       view: lazy(() => import('./pages/Projects.svelte')),
+    },
+    {
+      title: 'Advice',
+      icon: 'advice',
+      path: '/ui/advice',
+      needs: ['read:job'],
+      scoped: true,
+      view: lazy(() => import('./pages/Advice.svelte')),
     },
   ],
   Data: [

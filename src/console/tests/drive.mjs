@@ -5,10 +5,11 @@
 //   ORCH_CONSOLE_RULES  host names that are not in any DNS
 //   CHROMIUM            the browser [default: chromium]
 import { chromium } from 'playwright-core';
+import { alerts } from './alerts.mjs';
 import { incident } from './incident.mjs';
 import { scenarios as others } from './scenarios.mjs';
 
-const scenarios = { ...others, incident };
+const scenarios = { ...others, alerts, incident };
 const name = process.argv[2] ?? '';
 const scenario = scenarios[name];
 if (!scenario) throw new Error(`no scenario ${name}; there are ${Object.keys(scenarios)}`);

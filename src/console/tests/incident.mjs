@@ -18,7 +18,7 @@ async function fromTheOverviewToTheTrace(page) {
   await page.goto('/');
   const failed = page.getByRole('region', { name: 'Failed in the last 24 hours' });
   await failed.getByText(/exit code 1/).waitFor();
-  assert.doesNotMatch(await page.locator('main h1').innerText(), /All is well/);
+  await page.getByRole('heading', { name: '1 alert is firing' }).waitFor();
   await failed.getByRole('link', { name: 'billing', exact: true }).click();
   const incidents = page.getByRole('region', { name: 'Incidents' });
   await incidents.getByText(TRACE).waitFor();
@@ -56,6 +56,8 @@ async function draggingSetsTheRange(page) {
   const chart = page.getByRole('figure', { name: 'Memory' });
   await chart.getByText(/\d failures?/).waitFor();
   await chart.getByText('1 deployment').waitFor();
+  // The alert moves the charts down when it appears.
+  await page.getByRole('list', { name: 'Alerts' }).waitFor();
   await chart.locator('.u-over').hover();
   const { x, y, width, height } = await chart.locator('.u-over').boundingBox();
   await page.mouse.move(x + width / 4, y + height / 2);

@@ -6,7 +6,7 @@ import { createRequire } from 'node:module';
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
 /** Whether everybody can use the page as it is now. */
-async function accessible(page) {
+export async function accessible(page) {
   await page.evaluate(`globalThis.axe || (() => { ${axe} })()`);
   const { violations } = await page.evaluate(() =>
     globalThis.axe.run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'] }),
@@ -17,9 +17,9 @@ async function accessible(page) {
   assert.deepEqual(told, [], page.url());
 }
 
-const heading = (page, name) => page.getByRole('heading', { level: 1, name });
+export const heading = (page, name) => page.getByRole('heading', { level: 1, name });
 const heading2 = (page, name) => page.getByRole('heading', { level: 2, name });
-const button = (page, name) => page.getByRole('button', { name, exact: true });
+export const button = (page, name) => page.getByRole('button', { name, exact: true });
 
 /** Presses a button, and agrees to what its dialog says. */
 async function agree(page, name, command) {
@@ -31,13 +31,13 @@ async function agree(page, name, command) {
 }
 
 /** Follows a link of the menu. */
-async function open(page, name) {
+export async function open(page, name) {
   await page.getByRole('navigation', { name: 'Pages' }).getByText(name, { exact: true }).click();
   await heading(page, name).waitFor();
 }
 
 /** Presses a button, fills in its dialog, and confirms it. */
-async function submit(page, name, fields, command, confirm) {
+export async function submit(page, name, fields, command, confirm) {
   await button(page, name).click();
   const dialog = page.getByRole('dialog');
   for (const [name, value] of Object.entries(fields)) {
@@ -109,7 +109,7 @@ async function every_page(page) {
   const pages = ['/', '/ui/jobs', '/ui/map', '/ui/map?show=table', '/ui/nodes', '/ui/nodes/n1'];
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
   pages.push('/ui/projects', '/ui/projects/default?project=default');
-  pages.push('/ui/logs', '/ui/metrics');
+  pages.push('/ui/logs', '/ui/metrics', '/ui/alerts', '/ui/advice', '/ui/projects?days=7');
   pages.push('/ui/servers', '/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),

@@ -1,5 +1,5 @@
 //! The console in a browser, with a cluster behind it. What people do there is in
-//! `src/console/tests/scenarios.mjs` and `incident.mjs`.
+//! `src/console/tests/scenarios.mjs`, `incident.mjs` and `alerts.mjs`.
 
 mod browser;
 mod types;
@@ -137,6 +137,26 @@ fn an_incident_is_traced_to_its_cause() {
     }
     cluster.orch(&["stop", "front", "--purge", "--wait"]).ok();
     drive(&cluster, "incident", &[]);
+}
+
+#[test]
+fn an_alert_is_silenced_and_advice_is_applied() {
+    let cluster = Cluster::single("process");
+    cluster.submit(
+        "job: worker\nproject: shop\nreplicas: 1\ncommand: [sh, -c, 'exit 3']\n\
+         restart: { attempts: 10, delay: 100ms }\n",
+    );
+    cluster.run(
+        "job: web\nproject: shop\nreplicas: 1\ncommand: [sleep, '1000']\nstop_grace: 1s\n\
+         resources: { cpu: 0.1, memory: 128Mi }\n",
+    );
+    let prices = r#"{"cpu": 0.03, "memory": 0.004, "currency": "EUR"}"#;
+    cluster.orch(&["var", "put", "orch/prices", "--cluster", "--json", prices]).ok();
+    let missing = format!("http://{}/v1/no-hook", cluster.api_address("s1"));
+    cluster.orch(&["alert", "receiver", "put", "ops", "--webhook", &missing]).ok();
+    // On a slow machine it would fire too, and could lead the job's alerts.
+    cluster.orch(&["alert", "disable", "JobDown"]).ok();
+    drive(&cluster, "alerts", &[]);
 }
 
 #[test]

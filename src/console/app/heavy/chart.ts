@@ -47,11 +47,22 @@ export function chart(parent: HTMLElement, options: Options): () => void {
     const pixel = devicePixelRatio;
     const place = (ms: number) => Math.round(plot.valToPos(ms / 1000, 'x', true));
     ctx.save();
-    for (const { at, until = at, tone } of marks) {
+    for (const { at, until = at, tone, expected } of marks) {
       const x = place(Math.max(at, span.from));
+      const width = place(Math.min(until, span.to)) - x;
+      if (expected) {
+        const [low = 0, high = 0] = expected.map((value) => plot.valToPos(value, 'y', true));
+        const box = [x, high, Math.max(width, 4 * pixel), low - high] as const;
+        ctx.fillStyle = ctx.strokeStyle = color('var(--good)');
+        ctx.lineWidth = pixel;
+        ctx.setLineDash([]);
+        ctx.strokeRect(...box);
+        ctx.globalAlpha = 0.2;
+        ctx.fillRect(...box);
+      }
       ctx.fillStyle = color(`var(--${tone})`);
       ctx.globalAlpha = 0.12;
-      ctx.fillRect(x, bbox.top, place(Math.min(until, span.to)) - x, bbox.height);
+      ctx.fillRect(x, bbox.top, width, bbox.height);
       ctx.globalAlpha = 0.4;
       ctx.fillRect(x, bbox.top, pixel, bbox.height);
       ctx.globalAlpha = 1;
@@ -73,6 +84,7 @@ export function chart(parent: HTMLElement, options: Options): () => void {
       onselect(plot.posToVal(left, 'x') * 1000, plot.posToVal(left + width, 'x') * 1000);
   }
 
+  const expectedMax = Math.max(0, ...marks.map(({ expected }) => expected?.[1] ?? 0));
   const single = curves.filter((curve) => !curve.limit).length === 1;
   const plot = new uPlot(
     {
@@ -99,7 +111,9 @@ export function chart(parent: HTMLElement, options: Options): () => void {
       ],
       scales: {
         x: { range: [span.from / 1000, span.to / 1000] },
-        y: { range: (_, min, max) => [Math.min(0, min * 1.1), max > 0 ? max * 1.1 : 1] },
+        y: {
+          range: (_, min, max) => [Math.min(0, min * 1.1), Math.max(max, expectedMax) * 1.1 || 1],
+        },
       },
       series: [
         {},

@@ -45,6 +45,18 @@ export function oncePerRestart(events: EventRow[]): EventRow[] {
   });
 }
 
+/** An event's message. That of an alert is its labels, which are put into words. */
+export function detailOf({ kind, message, version }: EventRow): string {
+  if (kind !== 'alert' || !message?.startsWith('{'))
+    return message || (version ? `version ${version}` : '');
+  const labels = new Map(
+    [...message.matchAll(/(\w+)="((?:[^"\\]|\\.)*)"/g)].map(([, name, value]) => [name, value]),
+  );
+  return Object.entries({ orch_job: 'job', instance: 'on', severity: 'severity' })
+    .flatMap(([name, word]) => (labels.has(name) ? `${word} ${labels.get(name)}` : []))
+    .join(', ');
+}
+
 export function describe(event: EventRow): string {
   const detail = event.version ? `version ${event.version}` : event.message;
   return `${event.subject} ${outcome(event)}${detail ? `: ${detail}` : ''}`;

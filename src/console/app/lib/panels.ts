@@ -1,5 +1,6 @@
 /** The charts of jobs, nodes and the Overview. */
-import { selectorOf } from './series';
+import type { Schemas } from './api';
+import { type Mark, selectorOf } from './series';
 import { bytes } from './words';
 
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
@@ -22,42 +23,69 @@ export interface Panel {
   queries: Record<string, string>;
   /** Shown only if it has data. */
   optional?: boolean;
+  /** Its query without a name has series for each replica of a job. */
+  perReplica?: boolean;
+  /** The anomalies that it marks. */
+  signal?: string;
 }
 
 const rate = (series: string, by = '') => `sum${by && ` by (${by}) `}(rate(${series}[$window]))`;
-const panel = (title: string, unit: Panel['unit'], queries: Panel['queries']): Panel => ({
+const panel = (
+  title: string,
+  unit: Panel['unit'],
+  queries: Panel['queries'],
+  signal?: string,
+): Panel => ({
   title,
   unit,
   queries,
+  signal,
 });
+const perReplica = (panel: Panel): Panel => ({ ...panel, perReplica: '' in panel.queries });
 const optional = (panel: Panel): Panel => ({ ...panel, optional: true });
 
 function proxyPanels(labels: Record<string, string>): Panel[] {
   const all = rate(`orch_proxy_requests_total${selectorOf(labels)}`);
   const failed = rate(`orch_proxy_requests_total${selectorOf({ ...labels, code: '5xx' })}`);
   return [
-    panel('Requests', 'perSecond', { requests: all }),
-    panel('Errors', 'perSecond', { '5xx': `${failed} or 0 * ${all}` }),
+    panel('Requests', 'perSecond', { requests: all }, 'requests'),
+    panel('Errors', 'perSecond', { '5xx': `${failed} or 0 * ${all}` }, 'errors'),
   ].map(optional);
 }
 
 export function jobPanels(project: string, job: string): Panel[] {
   const labels = { orch_project: project, orch_job: job };
   const [of, task] = [selectorOf(labels), 'name, orch_task'];
+  const mean = `${rate(`orch_proxy_response_seconds_sum${of}`)} / ${rate(`orch_proxy_response_seconds_count${of}`)}`;
   const quantile = (share: number) =>
     `histogram_quantile(${share}, ${rate(`orch_proxy_response_seconds_bucket${of}`, 'le')})`;
   return [
-    panel('CPU', 'cores', {
-      '': rate(`container_cpu_usage_seconds_total${of}`, task),
-      limit: `max by (orch_task) (container_spec_cpu_quota${of} / container_spec_cpu_period${of} > 0)`,
-    }),
-    panel('Memory', 'bytes', {
-      '': `max by (${task}) (max_over_time(container_memory_working_set_bytes${of}[$step]))`,
-      limit: `max by (orch_task) (container_spec_memory_limit_bytes${of} > 0)`,
-    }),
+    panel(
+      'CPU',
+      'cores',
+      {
+        '': rate(`container_cpu_usage_seconds_total${of}`, task),
+        limit: `max by (orch_task) (container_spec_cpu_quota${of} / container_spec_cpu_period${of} > 0)`,
+      },
+      'cpu',
+    ),
+    panel(
+      'Memory',
+      'bytes',
+      {
+        '': `max by (${task}) (max_over_time(container_memory_working_set_bytes${of}[$step]))`,
+        limit: `max by (orch_task) (container_spec_memory_limit_bytes${of} > 0)`,
+      },
+      'memory',
+    ),
     ...[
       ...proxyPanels(labels),
-      panel('Latency', 'seconds', { p50: quantile(0.5), p90: quantile(0.9), p99: quantile(0.99) }),
+      panel(
+        'Latency',
+        'seconds',
+        { p50: quantile(0.5), p90: quantile(0.9), p99: quantile(0.99), mean },
+        'latency',
+      ),
       panel('CPU throttling', 'share', {
         '': `${rate(`container_cpu_cfs_throttled_periods_total${of}`, task)} / ${rate(`container_cpu_cfs_periods_total${of}`, task)}`,
       }),
@@ -71,7 +99,21 @@ export function jobPanels(project: string, job: string): Panel[] {
       }),
       panel('Disk space', 'bytes', { '': `sum by (name) (container_fs_usage_bytes${of})` }),
     ].map(optional),
-  ];
+  ].map(perReplica);
+}
+
+export function anomalyMark(row: Schemas['AnomalyRow']): Mark {
+  // CPU and memory are per replica, in anomalies and charts. Traffic is drawn for the whole service.
+  const hasScale = typeof row.replica !== 'number' || ['cpu', 'memory'].includes(row.signal);
+  return {
+    at: Date.parse(row.started_at),
+    until: row.ended_at ? Date.parse(row.ended_at) : Infinity,
+    kind: 'anomaly',
+    tone: 'warn',
+    text: row.sentence,
+    signal: row.signal,
+    expected: hasScale ? [row.expected_low, row.expected_high] : undefined,
+  };
 }
 
 /** Selects the metrics that a job's tasks offer: only their label `job` has a slash. */
@@ -89,10 +131,12 @@ export function ownPanel(name: string, of: string): Panel {
   if (name.endsWith('_bucket'))
     return panel(name, unit, { p99: `histogram_quantile(0.99, ${rate(name + of, 'le')})` });
   if (/_(total|count|sum)$/.test(name))
-    return panel(name, 'perSecond', { '': rate(name + of, 'name') });
-  return panel(name, unit, {
-    '': `max without (job, instance, image, orch_replica) (${name}${of})`,
-  });
+    return perReplica(panel(name, 'perSecond', { '': rate(name + of, 'name') }));
+  return perReplica(
+    panel(name, unit, {
+      '': `max without (job, instance, image, orch_replica) (${name}${of})`,
+    }),
+  );
 }
 
 export function nodePanels(node: string): Panel[] {

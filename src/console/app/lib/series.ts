@@ -18,6 +18,10 @@ export interface Mark {
   /** A colour of the theme. */
   tone: string;
   text: string;
+  /** Of an anomaly: what was measured. */
+  signal?: string;
+  /** Of an anomaly: the lowest and highest value that were expected. */
+  expected?: [number, number];
 }
 
 export interface Series {
@@ -87,6 +91,31 @@ export async function queryRange(query: string, grid: Grid, signal: AbortSignal)
     signal,
   );
   return { series: data.result, warnings };
+}
+
+/**
+ * A job's query, limited to the replicas with the highest peaks; nothing if all can be drawn.
+ * `topk` in a range query chooses anew at each point, so it would not bound the series.
+ */
+export async function highestReplicas(query: string, grid: Grid, signal: AbortSignal) {
+  const { start, end, step } = grid;
+  const peaks = `max_over_time((${expand(query, grid)})[${end - start + step}s:${step}s])`;
+  const { data } = await get<{
+    data: { result: { metric: Series['metric']; value: [number, string] }[] };
+  }>(
+    '/prometheus/api/v1/query',
+    { query: `topk(${CURVES_MAX + 1}, max by (name) (${peaks}))`, time: end },
+    signal,
+  );
+  if (data.result.length <= CURVES_MAX) return undefined;
+  const names = data.result
+    .sort((a, b) => (Number(b.value[1]) || 0) - (Number(a.value[1]) || 0))
+    .slice(0, CURVES_MAX)
+    .map(({ metric }) => (metric.name ?? '').replace(/[.*+?^${}()|[\]\\]/g, '\\$&'));
+  return query.replaceAll(
+    '{orch_project=',
+    () => `{name=~${JSON.stringify(names.join('|'))}, orch_project=`,
+  );
 }
 
 /** The values of a label, or without one the names of labels. */

@@ -13,6 +13,7 @@
   import EventSearch from '../parts/EventSearch.svelte';
   import Failure from '../parts/Failure.svelte';
   import Incidents from '../parts/Incidents.svelte';
+  import JobAlerts from '../parts/JobAlerts.svelte';
   import JobFile from '../parts/JobFile.svelte';
   import Logs from '../parts/Logs.svelte';
   import Replicas from '../parts/Replicas.svelte';
@@ -106,6 +107,7 @@
       <a href="/ui/jobs">All jobs</a>
     </p>
   {:else if status}
+    {#if session.may('read:alert')}<JobAlerts {project} {job} />{/if}
     <div class="card stack tight">
       <p class="sentence">{localTimes(status.sentence)}</p>
       {#if status.incident && !status.sentence?.includes(status.incident)}<p class="bad">
@@ -125,6 +127,14 @@
       {/each}
       {#each status.warnings ?? [] as warning, index (index)}
         <p class="callout">Warning: {localTimes(warning)}</p>
+      {/each}
+      {#each status.anomalies ?? [] as { started_at, sentence }, index (index)}
+        <p class="callout">
+          <a href={range.link(jobPath({ project, job }, 'usage'))}>Anomaly</a>, {age(
+            now.ms,
+            started_at,
+          )} ago: {sentence}
+        </p>
       {/each}
       {#each view.data?.next_steps ?? [] as step (step.command)}
         <p class="row"><Command text={step.command} /> <span class="quiet">{step.why}</span></p>

@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { covers, headline } from '../lib/alerts';
   import type { Schemas } from '../lib/api';
   import { look } from '../lib/live.svelte';
   import { range } from '../lib/range.svelte';
@@ -12,7 +13,18 @@
 
   const view = look('overview', { project: session.project });
   const data = $derived(view.data);
-  const attention = $derived(Object.entries(data?.attention ?? {}));
+  // A live view has what was added last at its end.
+  const alerts = $derived(
+    Object.entries(data?.alerts ?? {})
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([, alert]) => alert),
+  );
+  const attention = $derived(
+    Object.entries(data?.attention ?? {}).filter(
+      ([, one]) => !alerts.some((alert) => covers(alert, one)),
+    ),
+  );
+  const isFailing = $derived(attention.some(([, one]) => one.urgency === 'failing'));
   const deployments = $derived(Object.values(data?.deployments ?? {}));
   const failed = $derived(data?.incidents);
   const incidents = $derived(
@@ -40,7 +52,9 @@
       <h1 tabindex="-1">
         {#if !data.led}
           No leader: nothing can be changed
-        {:else if attention.some(([, one]) => one.urgency === 'failing')}
+        {:else if alerts.length > 0}
+          {headline(alerts, isFailing ? attention.length : 0)}
+        {:else if isFailing}
           {count(attention.length, 'thing needs', 'things need')} attention
         {:else if failedJobs > 0}{count(failedJobs, 'job')} failed in the last 24 hours{:else if jobs === 0}
           Nothing runs here yet
@@ -57,6 +71,12 @@
         {data.server} hears no leader. The cluster needs a majority of its servers: look at those that
         do not respond.
       </p>
+    {/if}
+
+    {#if alerts.length > 0}
+      {#await import('../parts/AlertList.svelte') then { default: AlertList }}
+        <AlertList {alerts} brief />
+      {/await}
     {/if}
 
     {#if attention.length > 0}

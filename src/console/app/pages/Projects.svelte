@@ -1,11 +1,12 @@
 <script lang="ts">
   import type { Schemas } from '../lib/api';
   import { look } from '../lib/live.svelte';
-  import { choose, place } from '../lib/place.svelte';
+  import { changed, choose, place } from '../lib/place.svelte';
   import { amount, isOver, percent, quotaOf } from '../lib/projects';
   import { session } from '../lib/session.svelte';
   import { bytes, count, localTimes, projectPath, round } from '../lib/words';
   import Commands from '../parts/Commands.svelte';
+  import Comparison from '../parts/Comparison.svelte';
   import Heading from '../parts/Heading.svelte';
   import Meter from '../parts/Meter.svelte';
   import State from '../parts/State.svelte';
@@ -25,6 +26,15 @@
   const states = $derived(
     [...new Set([state, ...all.map((row) => row.state)])].filter(Boolean).sort(),
   );
+  const days = $derived(place.query.get('days') ?? '');
+  const PERIODS = [
+    ['', 'Now'],
+    ['7', 'Last 7 days'],
+    ['30', 'Last 30 days'],
+  ];
+  // The comparison has all projects of a token, the live view only one of them.
+  const shows = (name: string) =>
+    name.includes(text.toLowerCase()) && (!state || view.data?.projects[name]?.state === state);
   const capacity = $derived(view.data?.capacity);
 
   const used = (row: Row, resource: Measured) => view.data?.used[row.name]?.[resource] ?? 0;
@@ -49,7 +59,7 @@
 {/snippet}
 
 <div class="stack">
-  <Heading title="Projects" about="Quotas and use, side by side.">
+  <Heading title="Projects" about="Quotas, use, waste and cost, side by side.">
     {#if capacity}
       <span class="quiet">
         {count(all.length, 'project')} on {count(round(capacity.cpu_milli / 1000, 1), 'core')} and
@@ -75,53 +85,62 @@
         <option value="">All states</option>
         {#each states as word (word)}<option>{word}</option>{/each}
       </select>
-      <span class="quiet legend">CPU and memory as reserved; a quota is guaranteed / max.</span>
+      {#each PERIODS as [value, title] (value)}
+        <a class="button" aria-current={value === days} href={changed({ days: value, sort: '' })}>
+          {title}
+        </a>
+      {/each}
     </div>
-    <div class="dense">
-      <Table
-        label="Projects"
-        {rows}
-        id={(row: Row) => row.name}
-        empty={all.length
-          ? 'No project fits.'
-          : 'No projects yet. Create one with: orch project create NAME'}
-        columns={[
-          { title: 'Project', value: (row) => row.name },
-          { title: 'State', value: (row) => row.state },
-          { title: 'Share', value: (row) => row.share, number: true },
-          ...columns('CPU', 'cpu'),
-          ...columns('Memory', 'memory'),
-          {
-            title: 'Replicas',
-            value: (row) => quotaOf(row, 'replicas').reserved,
-            number: true,
-            wide: true,
-          },
-          { title: 'Waiting', value: (row) => row.waiting, number: true },
-        ]}
-      >
-        {#snippet cells(row: Row)}
-          <td class:chosen={row.name === session.project} title={row.description}>
-            <a href={projectPath(row.name)}>{row.name}</a>
-            {#if row.message}
-              <span
-                class="warn"
-                role="img"
-                aria-label={localTimes(row.message)}
-                title={localTimes(row.message)}
-              >
-                ▲
-              </span>
-            {/if}
-          </td>
-          <td><State word={row.state} /></td>
-          <td class="number">{percent(row.share)}</td>
-          {@render measured(row, 'cpu')}
-          {@render measured(row, 'memory')}
-          <td class="number wide">{amount('replicas', quotaOf(row, 'replicas').reserved)}</td>
-          <td class="number" class:warn={row.waiting > 0}>{amount('replicas', row.waiting)}</td>
-        {/snippet}
-      </Table>
+    <div class="dense stack tight">
+      {#if days}
+        {#key days}<Comparison {days} {shows} />{/key}
+      {:else}
+        <Table
+          label="Projects"
+          {rows}
+          id={(row: Row) => row.name}
+          empty={all.length
+            ? 'No project fits.'
+            : 'No projects yet. Create one with: orch project create NAME'}
+          columns={[
+            { title: 'Project', value: (row) => row.name },
+            { title: 'State', value: (row) => row.state },
+            { title: 'Share', value: (row) => row.share, number: true },
+            ...columns('CPU', 'cpu'),
+            ...columns('Memory', 'memory'),
+            {
+              title: 'Replicas',
+              value: (row) => quotaOf(row, 'replicas').reserved,
+              number: true,
+              wide: true,
+            },
+            { title: 'Waiting', value: (row) => row.waiting, number: true },
+          ]}
+        >
+          {#snippet cells(row: Row)}
+            <td class:chosen={row.name === session.project} title={row.description}>
+              <a href={projectPath(row.name)}>{row.name}</a>
+              {#if row.message}
+                <span
+                  class="warn"
+                  role="img"
+                  aria-label={localTimes(row.message)}
+                  title={localTimes(row.message)}
+                >
+                  ▲
+                </span>
+              {/if}
+            </td>
+            <td><State word={row.state} /></td>
+            <td class="number">{percent(row.share)}</td>
+            {@render measured(row, 'cpu')}
+            {@render measured(row, 'memory')}
+            <td class="number wide">{amount('replicas', quotaOf(row, 'replicas').reserved)}</td>
+            <td class="number" class:warn={row.waiting > 0}>{amount('replicas', row.waiting)}</td>
+          {/snippet}
+        </Table>
+        <p class="quiet legend">CPU and memory as reserved; a quota is guaranteed / max.</p>
+      {/if}
     </div>
     <Commands
       manual="projects"
@@ -139,6 +158,10 @@
   .dense {
     --gap: 8px;
     --width: 36px;
+  }
+  [aria-current='true'] {
+    border-color: var(--link);
+    color: var(--link);
   }
   .figure {
     display: inline-block;

@@ -13,6 +13,7 @@
     colorOf,
     expand,
     gridOf,
+    highestReplicas,
     namesOf,
     peak,
     queryRange,
@@ -36,7 +37,13 @@
   const dark = new MediaQuery('(prefers-color-scheme: dark)');
   const format = $derived(UNITS[panel.unit]);
   const grid = $derived(gridOf(span, Date.now(), size === 'small' ? 180 : 480));
-  let data = $state.raw<{ span: Span; times: number[]; curves: Labelled[]; warnings: string[] }>();
+  let data = $state.raw<{
+    span: Span;
+    times: number[];
+    curves: Labelled[];
+    warnings: string[];
+    partial: boolean;
+  }>();
   let problem = $state('');
   let box = $state<HTMLElement>();
   let hover = $state.raw<{ point: number; marks: Mark[] }>();
@@ -45,8 +52,12 @@
     const stop = new AbortController();
     const [asked, points] = [span, grid];
     const warnings = new Set<string>();
+    let partial = false;
     const replies = Object.entries(panel.queries).map(async ([name, query]) => {
-      const reply = await queryRange(query, points, stop.signal);
+      const highest =
+        panel.perReplica && !name && (await highestReplicas(query, points, stop.signal));
+      if (highest) partial = true;
+      const reply = await queryRange(highest || query, points, stop.signal);
       reply.warnings.forEach((warning) => warnings.add(warning));
       const names = namesOf(reply.series.map(({ metric }) => metric));
       return reply.series.map((series, at) => ({
@@ -60,7 +71,7 @@
       (all) => {
         const curves = all.flat().filter((curve) => peak(curve) > -Infinity);
         [data, problem] = [
-          { span: asked, times: timesOf(points), curves, warnings: [...warnings] },
+          { span: asked, times: timesOf(points), curves, warnings: [...warnings], partial },
           '',
         ];
       },
@@ -85,6 +96,9 @@
     marks.filter(({ at, until = at }) => data && at <= data.span.to && until >= data.span.from),
   );
   const kinds = $derived(new Map(visible.map(({ kind, tone }) => [kind, tone])));
+  const ranges = $derived(
+    visible.flatMap(({ expected }) => expected?.map(format).join(' to ') ?? []),
+  );
   const last = (curve: Curve) => curve.values.findLast((value) => value !== null) ?? 0;
 
   /** Redrawing would end a drag, so it waits for that. */
@@ -180,12 +194,23 @@
         {#each kinds as [kind, tone] (kind)}
           <span>
             <span aria-hidden="true" style:color="var(--{tone})">▼</span>
-            {count(visible.filter((mark) => mark.kind === kind).length, kind)}
+            {count(
+              visible.filter((mark) => mark.kind === kind).length,
+              kind,
+              `${kind.replace(/y$/, 'ie')}s`,
+            )}
           </span>
         {/each}
+        {#if ranges.length > 0}
+          <span>
+            <i class="expected"></i>expected {#if ranges.length === 1}<b>{ranges[0]}</b>{/if}
+          </span>
+        {/if}
       </p>
     {/if}
-    {#if measured.length > CURVES_MAX}
+    {#if data?.partial}
+      <p class="quiet">Only the {CURVES_MAX} series with the highest peaks are drawn.</p>
+    {:else if measured.length > CURVES_MAX}
       <p class="quiet">
         The {CURVES_MAX} highest of {count(measured.length, 'series', 'series')} are drawn{size ===
           'large' && measured.length > ROWS_MAX
@@ -289,6 +314,11 @@
   }
   i.limit {
     border-top: 2px dashed;
+  }
+  i.expected {
+    height: 9px;
+    border: 1px solid var(--good);
+    background: color-mix(in srgb, var(--good) 20%, transparent);
   }
   table {
     border-collapse: collapse;

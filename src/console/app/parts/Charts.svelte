@@ -4,10 +4,16 @@
   import { EventFeed } from '../lib/feed.svelte';
   import type { Panel } from '../lib/panels';
   import { advancing, range } from '../lib/range.svelte';
+  import type { Mark } from '../lib/series';
   import { clock, count } from '../lib/words';
   import Chart from './Chart.svelte';
 
-  let { panels, job, node }: { panels: Panel[]; job?: string; node?: string } = $props();
+  let {
+    panels,
+    job,
+    node,
+    anomalies = [],
+  }: { panels: Panel[]; job?: string; node?: string; anomalies?: Mark[] } = $props();
   const time = advancing('1h');
   const feed = $derived(new EventFeed({ ...MARKED, job, node }, range.span('1h'), 1000));
   $effect(() => feed.start());
@@ -15,7 +21,11 @@
 </script>
 
 <div>
-  {#each panels as panel (panel.title)}<Chart {panel} span={time.span} {marks} />{/each}
+  {#each panels as panel (panel.title)}<Chart
+      {panel}
+      span={time.span}
+      marks={[...anomalies.filter(({ signal }) => signal === panel.signal), ...marks]}
+    />{/each}
 </div>
 {#if feed.problem}
   <p class="bad" role="alert">Events are not marked: {feed.problem}</p>

@@ -1,7 +1,7 @@
 <!-- The events of the time range, newest first. -->
 <script lang="ts">
   import { type Sent, address } from '../lib/api';
-  import { type EventRow, fold, outcome } from '../lib/events';
+  import { type EventRow, detailOf, fold, outcome } from '../lib/events';
   import { EventFeed } from '../lib/feed.svelte';
   import { now } from '../lib/now.svelte';
   import { pinned } from '../lib/range';
@@ -18,11 +18,21 @@
     folded?: boolean;
   }
   let { query, most, folded = true }: Props = $props();
+  const HOUR_MS = 3_600_000;
   const feed = $derived(new EventFeed(query, range.span(), most));
   $effect(() => feed.start());
   const rows = $derived(folded ? fold(feed.events) : feed.events.map((event) => [event] as const));
 
-  function link({ kind, project, job, node, path }: EventRow): string | undefined {
+  function link({ kind, project, job, node, path, at }: EventRow): string | undefined {
+    if (kind === 'alert' && session.may('read:alert'))
+      return address('/ui/alerts', { find: path ?? '' });
+    if (kind === 'anomaly' && project && job) {
+      const time = Date.parse(at);
+      return address(
+        jobPath({ project, job }, 'usage'),
+        pinned(time - 3 * HOUR_MS, time + HOUR_MS),
+      );
+    }
     if (kind === 'project' && project) return projectPath(project);
     if (project && job && !path) return range.link(jobPath({ project, job }));
     return node ? range.link(nodePath(node)) : undefined;
@@ -49,12 +59,16 @@
             {#if event.node && event.kind !== 'node'}<span class="quiet">on {event.node}</span>{/if}
           </span>
           <State
-            word={event.failure ? 'failed' : word}
-            text={event.kind === 'allocation' ? word : `${event.kind} ${word}`}
+            word={event.failure
+              ? 'failed'
+              : event.kind === 'anomaly' && word === 'started'
+                ? 'notice'
+                : word}
+            text={['allocation', 'alert'].includes(event.kind) ? word : `${event.kind} ${word}`}
           />
           <span>
             <span class:quiet={!event.failure}>
-              {localTimes(event.message) || (event.version ? `version ${event.version}` : '')}
+              {localTimes(detailOf(event))}
             </span>
             {#if group.length > 1}<small>
                 {group.length} times since {clock(group.at(-1)?.at ?? 0, now.ms)}

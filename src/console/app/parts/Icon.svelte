@@ -4,6 +4,8 @@
     `M${x - r} ${y}a${r} ${r} 0 1 0 ${2 * r} 0a${r} ${r} 0 1 0 ${-2 * r} 0`;
   const PATHS = {
     overview: 'M2 2h5v7H2zM9.5 2H14v3H9.5zM2 11.5h5V14H2zM9.5 7.5H14V14H9.5z',
+    alerts: 'M2.5 11.5 4 9V6a4 4 0 0 1 8 0v3l1.5 2.5zM6.5 14h3',
+    advice: 'M6 12v-2a4.5 4.5 0 1 1 4 0v2zM6.5 14.5h3',
     jobs: 'M8 1.5 14 4.5v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7',
     runs: `${circle(8, 8, 6.5)}M6.5 5.5v5l4-2.5z`,
     projects: 'M1.5 3H6l1.5 2h7v8h-13z',

@@ -3,14 +3,14 @@
   const SIGNS: Record<string, [string, string]> = {
     good: [
       '✓',
-      'running complete successful succeeded ready healthy leader follower voter following finished active',
+      'running complete successful succeeded ready healthy leader follower voter following finished active resolved',
     ],
     busy: [
       '◔',
       'starting updating stopping draining probation catching_up copying cut_over deleting',
     ],
     warn: ['▲', 'pending degraded unstable paused suspect retrying notice learner rolled_back'],
-    bad: ['✕', 'failed failing lost unhealthy unreachable aborted'],
+    bad: ['✕', 'failed failing lost unhealthy unreachable aborted firing'],
     quiet: ['■', 'stopped superseded left cancelled waiting inactive completed'],
   };
   const KNOWN = new Map(

@@ -1,11 +1,12 @@
 <!-- What a job has used, its traffic, and the metrics of its tasks. -->
 <script lang="ts">
   import { message } from '../lib/api';
-  import { jobPanels, ownPanel, ownSelector } from '../lib/panels';
+  import { ownPanel, ownSelector } from '../lib/panels';
   import { place } from '../lib/place.svelte';
   import { range } from '../lib/range.svelte';
   import { labelValues } from '../lib/series';
   import Charts from './Charts.svelte';
+  import JobCharts from './JobCharts.svelte';
   import SearchBox from './SearchBox.svelte';
 
   let { project, job }: { project: string; job: string } = $props();
@@ -16,7 +17,7 @@
   const rank = (name: string) => Number(/^(up$|(go|process|python|jvm|nodejs|scrape)_)/.test(name));
 </script>
 
-<Charts panels={jobPanels(project, job)} job="{project}/{job}" />
+<JobCharts {project} {job} />
 {#await labelValues('__name__', selector, range.span('1h')) then names}
   {@const found = names
     .filter((name) => name.toLowerCase().includes(find))
