@@ -75,10 +75,7 @@ pub(super) struct Globals {
 
 /// The commands of `orch --help`, grouped by purpose.
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
-    (
-        "Run jobs",
-        &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback", "advise"],
-    ),
+    ("Run jobs", &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback"]),
     (
         "See and reach what runs",
         &[
@@ -90,17 +87,13 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "events",
             "alert",
             "history",
-            "inspect",
             "exec",
             "cp",
             "volume",
             "port-forward",
         ],
     ),
-    (
-        "Run a cluster",
-        &["dev", "setup", "server", "agent", "proxy", "node", "rebalance", "snapshot"],
-    ),
+    ("Run a cluster", &["dev", "setup", "server", "agent", "proxy", "node", "snapshot"]),
     (
         "Share a cluster, control access",
         &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
@@ -110,6 +103,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
 
 /// Commands that `orch --help` lists without a description.
 pub(super) const OTHERS: &[&str] = &[
+    "advise",
     "bench",
     "ca",
     "can",
@@ -118,8 +112,10 @@ pub(super) const OTHERS: &[&str] = &[
     "config",
     "graph",
     "help",
+    "inspect",
     "issuer",
     "logout",
+    "rebalance",
     "version",
     "whoami",
 ];

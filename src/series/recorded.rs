@@ -40,6 +40,9 @@ impl RecordedSeries {
             if !selection.matches(&labels.with(MARK, "1"), budget)? {
                 continue;
             }
+            if let Some(stored) = found.series.get_mut(labels) {
+                stored.at.iter_mut().for_each(|at| *at -= GRID_MS);
+            }
             let Some((first, _)) = values.first() else {
                 if selection.from >= at - LOOKBACK_MS {
                     found.series.remove(labels);
@@ -47,7 +50,6 @@ impl RecordedSeries {
                 continue;
             };
             let mut points: Points = found.series.remove(labels).unwrap_or_default();
-            points.at.iter_mut().for_each(|at| *at -= GRID_MS);
             let earlier = points.at.partition_point(|at| at < first);
             points.at.truncate(earlier);
             points.value.truncate(earlier);

@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn only_resources_change_and_only_in_the_job_that_was_seen() {
-        let file = "job: web\nimage: nginx:1\nlegacy_environment: compose\n\
+        let file = "job: web\nreplicas: 1\nimage: nginx:1\nlegacy_environment: compose\n\
                     registry: { username: ann, password: hush }\n";
         let spec = Arc::new(read(file, Format::Yaml).unwrap().remove(0));
         let (mut state, id) = (ClusterState::default(), spec.id());

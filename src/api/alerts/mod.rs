@@ -1,8 +1,8 @@
 //! Alerts and their rules, also in the shape of Prometheus' API.
 
 mod change;
-mod prometheus;
+mod prometheus_api;
 pub(super) mod read;
 
 pub(crate) const RESOURCES: crate::permissions::Resources =
-    &[change::ROUTES, prometheus::ROUTES, read::ROUTES];
+    &[change::ROUTES, prometheus_api::ROUTES, read::ROUTES];

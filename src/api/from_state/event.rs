@@ -8,6 +8,7 @@ use crate::model::node::NodeState;
 use crate::model::reason::Reason;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
+use crate::state::alerts::AlertEvent;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange, PlanEvent,
     PolicyEvent, ProjectEvent, RunEvent, row_event,
@@ -104,6 +105,7 @@ fn is_failure(event: &Event) -> bool {
         }
         Event::JobChanged { change: JobChange::Failed | JobChange::Reverted, .. }
         | Event::DeploymentChanged { change: DeploymentChange::Failed, .. }
+        | Event::AlertChanged { change: AlertEvent::Firing, .. }
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,

@@ -51,7 +51,7 @@ impl ExpiredAllocation {
     ) -> Result<Vec<Self>, Problem> {
         let job = [(PROJECT, job.project.as_str()), (JOB, job.name.as_str())];
         let job = job.map(|(label, value)| Matcher::is(label, value)).to_vec();
-        let mut found = find(context, job, (since, until)).await?;
+        let mut found = find(context, job, (since, until), since.0 > 0).await?;
         found.retain(|one| {
             choice.index.is_none_or(|index| one.index == index)
                 && choice.version.is_none_or(|version| one.version == Some(version))
@@ -62,7 +62,7 @@ impl ExpiredAllocation {
     /// Finds an expired allocation by its ID.
     pub(super) async fn by_id(context: &Context, id: AllocId) -> Result<Option<Self>, Problem> {
         let matcher = Matcher::is("allocation", &id.to_string());
-        Ok(find(context, vec![matcher], (Timestamp(0), context.clock.now())).await?.pop())
+        Ok(find(context, vec![matcher], (Timestamp(0), context.clock.now()), false).await?.pop())
     }
 
     pub(super) fn origin(&self) -> LogOrigin {
@@ -125,6 +125,7 @@ pub(super) async fn find(
     context: &Context,
     mut matchers: Vec<Matcher>,
     (since, until): (Timestamp, Timestamp),
+    with_brief: bool,
 ) -> Result<Vec<ExpiredAllocation>, Problem> {
     if context.history.is_none() {
         return Ok(Vec::new());
@@ -136,7 +137,7 @@ pub(super) async fn find(
     let state = context.consensus.views().borrow().state.clone();
     report(context, "the search for ended replicas", |mut reader| async move {
         let mut brief =
-            if since.0 > 0 { brief_allocations(&state, since, until) } else { Vec::new() };
+            if with_brief { brief_allocations(&state, since, until) } else { Vec::new() };
         brief.retain(|labels| selection.matches(labels, reader.budget()) == Ok(true));
         let found = reader.labels(vec![selection]).await?;
         // Each of its states is a series.

@@ -89,7 +89,7 @@ impl LogScope {
         let only = self.jobs.first().filter(|_| self.jobs.len() == 1);
         matchers.extend(only.map(|job| Matcher::is(JOB, job.name.as_str())));
         matchers.extend(self.allocation.map(|id| Matcher::is("allocation", &id.to_string())));
-        let mut found = expired::find(context, matchers, times).await?;
+        let mut found = expired::find(context, matchers, times, true).await?;
         found.retain(|one| {
             state.alloc(one.id).is_none()
                 && self.has_job(&one.job)

@@ -161,7 +161,8 @@ fn without_ages(text: &str) -> String {
         let words: Vec<String> = line.split_whitespace().map(age).collect();
         format!("{indent}{}\n", words.join(" "))
     };
-    text.lines().map(line).collect()
+    let span = regex::Regex::new(r"times in \d+ seconds?").unwrap();
+    span.replace_all(text, "times in #").lines().map(line).collect()
 }
 
 /// The text as it must be, of `tests/golden/status`.

@@ -23,10 +23,12 @@ tasks:
   side: { image: 'nginx:1', resources: { cpu: 0.1, memory: 256Mi }, limits: { cpu: 0.2 } }
 ---
 job: leak
+replicas: 1
 project: shop
 tasks: { app: { image: 'nginx:1', resources: { cpu: 0.1, memory: 1Gi } } }
 ---
 job: new
+replicas: 1
 project: shop
 tasks: { app: { image: 'nginx:1', resources: { cpu: 2, memory: 128Mi } } }
 ";
@@ -89,10 +91,10 @@ fn advice_follows_from_history_and_is_applied_once() {
     marathon.post("/v2/apps", &app).ok();
 
     orch("advise").ok().says(&[
-        "reserve 2 -> 0.35; exceeded in 0 of",
+        "reserve 2 -> 0.35; exceeded in",
         "saves 237.60 EUR a month",
         // One downsampled spike of one replica.
-        "(peak 400Mi): reserve 2Gi -> 464Mi",
+        "(peak 400Mi): reserve 2Gi -> 464Mi, limit 2Gi -> 464Mi; exceeded in 0 of",
         "(killed at 256Mi): reserve 256Mi -> 368Mi",
         "limit 0.2 -> 0.3",
         "orch stop default/old",

@@ -166,6 +166,7 @@ fn metrics() -> String {
     metrics.certificate_expiry.with_label_values(&["x", "x"]).set(1);
     metrics.audit_lost.with_label_values(&["x"]).inc();
     metrics.audit_undelivered.with_label_values(&["x"]).set(1);
+    metrics.trace_spans.with_label_values(&["x"]).inc();
     metrics.count_caller("x", "x");
     for gauges in [
         &metrics.acme_failed_attempts,

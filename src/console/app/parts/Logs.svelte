@@ -81,7 +81,7 @@
       {
         ...(jobs.length === 1 ? { job: jobs[0] } : { project: scope }),
         kind: 'allocation',
-        change: 'exited,restarted',
+        change: 'exited,oom,restarted',
       },
       pager.span,
       1000,
