@@ -17,6 +17,7 @@ use crate::model::time::Millis;
 use crate::output::Cell;
 use crate::output::format::{count, or_dash, until};
 use crate::target::ProjectFlag;
+use crate::view::Page;
 use crate::view::notification::{NotificationOwner, PutSilence, SilenceRow};
 use crate::view::query::ProjectRead;
 
@@ -111,10 +112,10 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
         }
         NotificationCommand::Silences(project) => {
             let query = ProjectRead { project: project.name(), consistency: context.consistency };
-            let rows: Vec<SilenceRow> =
-                client.list(ApiCall::get(["silences"]).query(&query)).await?;
+            let page: Page<SilenceRow> =
+                client.json(ApiCall::get(["silences"]).query(&query)).await?;
             let headers = ["ID", "ALERT", "PROJECT", "MATCH", "FIRING", "ENDS", "BY", "COMMENT"];
-            output.rows(&rows, &headers, "no silences", |row| {
+            output.rows(&page.items, &headers, "no silences", |row| {
                 vec![
                     Cell::number(row.id),
                     row.alert.clone().into(),

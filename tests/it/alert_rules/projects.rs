@@ -46,6 +46,8 @@ fn a_project_sees_and_changes_only_its_own_alerts() {
     assert_eq!(team.json("POST", "/v1/silences", &silence).ok().value()["project"], "shop");
     assert_eq!(team.json("POST", "/v1/silences?project=bank", &silence).status, 403);
     orch("alert silence Other --for 1h -p bank");
+    orch("alert silences").says(&["Own", "Other"]);
+    orch("alert receiver ls").says(&["theirs", "ours"]);
 
     let shown = wait_until("three alerts to lead the status", LONG, || {
         let text = orch("status").stdout;

@@ -19,6 +19,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::output::Cell;
 use crate::output::format::{age, age_or_dash, or_dash, printable};
 use crate::target::ProjectFlag;
+use crate::view::Page;
 use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
 use crate::view::query::ProjectRead;
 use crate::view::time::Time;
@@ -154,7 +155,9 @@ fn request(args: PutReceiverArgs) -> Result<PutReceiver, Failure> {
 
 async fn list(project: Option<String>, context: &Context) -> Result<Vec<ReceiverRow>, Failure> {
     let query = ProjectRead { project, consistency: context.consistency };
-    context.client.list(ApiCall::get(["receivers"]).query(&query)).await
+    let page: Page<ReceiverRow> =
+        context.client.json(ApiCall::get(["receivers"]).query(&query)).await?;
+    Ok(page.items)
 }
 
 fn test_command(row: &ReceiverRow) -> String {
