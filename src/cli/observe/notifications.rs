@@ -14,10 +14,11 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::model::alert::LabelSet;
 use crate::model::notification::format_labels;
 use crate::model::time::Millis;
-use crate::output::Cell;
 use crate::output::format::{count, or_dash, until};
+use crate::output::{Cell, warn};
 use crate::target::ProjectFlag;
 use crate::view::Page;
+use crate::view::alert::{AlertRuleRow, ListAlerts};
 use crate::view::notification::{NotificationOwner, PutSilence, SilenceRow};
 use crate::view::query::ProjectRead;
 
@@ -71,6 +72,10 @@ fn exact(duration: Millis) -> String {
     format!("{}ms", duration.0)
 }
 
+fn is_quoted(value: &str) -> bool {
+    value.starts_with('"') && value.ends_with('"') && value.matches('"').count() == 2
+}
+
 fn matchers(flags: &[String]) -> Result<LabelSet, Failure> {
     let mut all = LabelSet::new();
     for flag in flags {
@@ -80,12 +85,37 @@ fn matchers(flags: &[String]) -> Result<LabelSet, Failure> {
             let what = format!("--match {flag}: use LABEL=VALUE, for example severity=page");
             return Err(Failure::usage(what));
         };
+        if !is_quoted(value) && value.split_once(',').is_some_and(|(_, rest)| rest.contains('=')) {
+            let what = format!(
+                "--match {flag} has several labels; repeat --match for each, or quote one value: 'LABEL=\"VALUE\"'"
+            );
+            return Err(Failure::usage(what));
+        }
         if all.insert(name.to_owned(), value.trim_matches('"').to_owned()).is_some() {
             let what = format!("--match has {name} twice, and all must match; remove one");
             return Err(Failure::usage(what));
         }
     }
     Ok(all)
+}
+
+/// Only a warning: a silence may be set before its rule is put.
+async fn warn_of_unknown_alert(silence: &SilenceRow, context: &Context) {
+    let name = &silence.alert;
+    // `NoLeader` has no rule.
+    if silence.firing > 0 || name == "NoLeader" {
+        return;
+    }
+    let query = ListAlerts {
+        project: silence.project.clone(),
+        name: Some(name.clone()),
+        ..ListAlerts::default()
+    };
+    let rules =
+        context.client.list::<AlertRuleRow>(ApiCall::get(["alert-rules"]).query(&query)).await;
+    if rules.is_ok_and(|rules| rules.iter().all(|rule| rule.name != *name)) {
+        warn(&format!("there is no rule {name}; check the name: orch alert ls --rules"));
+    }
 }
 
 pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outcome {
@@ -102,6 +132,7 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
             let owner = NotificationOwner { project: args.project.name() };
             let call = ApiCall::new(Method::POST, ["silences"]).query(&owner).json(&put)?;
             let row: SilenceRow = client.json(call).await?;
+            warn_of_unknown_alert(&row, context).await;
             let firing = count(row.firing, "firing alert", "firing alerts");
             output.value(&row, || {
                 format!(
@@ -135,4 +166,21 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
         }
     }
     Ok(Exit::DONE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matchers;
+
+    #[test]
+    fn a_match_has_one_label() {
+        for (flag, is_valid) in [
+            ("a=1,b=2", false),
+            (r#"a="1",b="2""#, false),
+            ("a=1,2", true),
+            (r#"subject="CN=a,O=b""#, true),
+        ] {
+            assert_eq!(matchers(&[flag.to_owned()]).is_ok(), is_valid, "{flag}");
+        }
+    }
 }

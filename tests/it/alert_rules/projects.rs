@@ -45,7 +45,7 @@ fn a_project_sees_and_changes_only_its_own_alerts() {
     let silence = json!({ "alert": "Own", "duration": "1h" });
     assert_eq!(team.json("POST", "/v1/silences", &silence).ok().value()["project"], "shop");
     assert_eq!(team.json("POST", "/v1/silences?project=bank", &silence).status, 403);
-    orch("alert silence Other --for 1h -p bank");
+    orch("alert silence Other --for 1h -p bank").says(&["there is no rule Other"]);
     orch("alert silences").says(&["Own", "Other"]);
     orch("alert receiver ls").says(&["theirs", "ours"]);
 
@@ -90,5 +90,5 @@ fn a_project_sees_and_changes_only_its_own_alerts() {
     ] {
         assert_eq!(status(client, request), expected, "{request}");
     }
-    orch("status").says(&["2 alerts are firing", "NodeLost"]);
+    orch("status").says(&["2 alerts are firing", "Own in bank for", "NodeLost"]);
 }

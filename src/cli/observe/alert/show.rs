@@ -51,7 +51,10 @@ pub(crate) async fn print_firing(
     let mut text = format!("{alerts} {}:\n", output.state("firing"));
     let (loud, quiet): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.suppressed.is_empty());
     for row in loud.into_iter().chain(quiet).take(LEADING_ALERTS) {
-        let line = format!("{} for {}: {}", row.name, since(row, output), summary(row));
+        // The summaries of built-in rules name their subject.
+        let project = row.project.as_ref().filter(|_| !row.file.is_empty());
+        let place = project.map(|project| format!(" in {project}")).unwrap_or_default();
+        let line = format!("{}{place} for {}: {}", row.name, since(row, output), summary(row));
         text.push_str(&format!("  {}\n", printable(&line)));
         // Commands in the annotations of users' rules are not orch's advice.
         if let Some(command) =
