@@ -79,6 +79,11 @@ impl RuleReader<'_> {
     }
 
     fn document(&mut self, item: &Item<'_>) {
+        if item.node.get("spec").is_some_and(|spec| spec.get("groups").is_some()) {
+            let message = "the file is a Kubernetes resource; keep only what is below spec:";
+            item.invalid(&mut self.report, message.to_owned());
+            return;
+        }
         let Some(fields) = self.fields(item, &["groups"]) else { return };
         if fields.get("groups").is_none() {
             fields.missing(&mut self.report, "groups", "list the groups of rules below it");

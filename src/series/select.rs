@@ -26,7 +26,12 @@ pub struct SeriesSelection {
 impl SeriesSelection {
     /// The metric name, if only one is selected.
     pub fn name(&self) -> Option<&str> {
-        let exact = |matcher: &&Matcher| matcher.label == NAME && matcher.how == MatchKind::Is;
+        self.value_of(NAME)
+    }
+
+    /// The value that a label must equal.
+    pub fn value_of(&self, label: &str) -> Option<&str> {
+        let exact = |matcher: &&Matcher| matcher.label == label && matcher.how == MatchKind::Is;
         self.matchers.iter().find(exact).map(|matcher| matcher.value.as_str())
     }
 

@@ -96,6 +96,7 @@ fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// A warning for each metric that a file reads, but that had no series in the hour before `now`.
+/// Of its labels only `job` counts: published rules assume one, and others may select rare failures.
 ///
 /// # Errors
 /// The series can't be read.
@@ -104,30 +105,37 @@ pub async fn missing_metrics(
     file: &RuleFile,
     now: i64,
 ) -> Result<Vec<String>, String> {
-    let mut seen: BTreeSet<String> =
+    let recorded: BTreeSet<String> =
         file.rules().filter(|rule| rule.is_recording).map(|rule| rule.name.clone()).collect();
-    seen.insert(ALERTS.to_owned());
+    let mut seen = BTreeSet::new();
     let mut wanted = Vec::new();
     for rule in file.rules() {
         let selections =
             Query::parse(&rule.expr).and_then(|query| query.selections(QuerySteps::once(now)));
-        for name in selections.unwrap_or_default().values().filter_map(SeriesSelection::name) {
-            if seen.insert(name.to_owned()) {
-                wanted.push((rule.name.clone(), name.to_owned()));
+        for selection in selections.unwrap_or_default().values() {
+            let Some(name) = selection.name() else { continue };
+            let job = selection.value_of("job").map(str::to_owned);
+            if name != ALERTS
+                && !recorded.contains(name)
+                && seen.insert((name.to_owned(), job.clone()))
+            {
+                wanted.push((rule.name.clone(), name.to_owned(), job));
             }
         }
     }
     let place =
         file.project.as_ref().map(|project| format!(" in project {project}")).unwrap_or_default();
     let mut warnings = Vec::new();
-    for (rule, name) in wanted {
-        let matchers = vec![Matcher::named(&name)];
+    for (rule, name, job) in wanted {
+        let mut matchers = vec![Matcher::named(&name)];
+        matchers.extend(job.as_deref().map(|job| Matcher::is("job", job)));
         let selection =
             SeriesSelection { matchers, from: now - HOUR_MS, to: now, labels_only: true };
         let found = source.read(selection, file.project.clone()).await?;
         source.query_budget().release(found.bytes());
         if found.is_empty() {
-            warnings.push(format!("{rule}: {name} has no series{place} in the last hour; check the name: orch help series"));
+            let job = job.map(|job| format!("{{job={job:?}}}")).unwrap_or_default();
+            warnings.push(format!("{rule}: {name}{job} has no series{place} in the last hour; check the selector: orch help series"));
         }
     }
     Ok(warnings)

@@ -12,7 +12,7 @@ groups:
   - { record: 'shop:one', expr: vector(1) }
   - { alert: Now, expr: 'shop:one', annotations: { summary: 'it is {{ $value }}' } }
   - { alert: Later, expr: vector(1), for: 6s }
-  - { alert: Foreign, expr: 'count({job=\"orch-server\"}) or no_such_metric' }
+  - { alert: Foreign, expr: 'count({job=\"orch-server\"}) or no_such_metric or up{job=\"x\"}' }
 ";
 
 fn alert(cluster: &Cluster, server: &str, name: &str, states: &[&str]) -> Value {
@@ -37,9 +37,12 @@ fn alerts_and_recorded_series_outlast_their_leader() {
     };
     let wrong = cluster.job_file(&RULES.replace("for:", "during:"));
     orch(&cluster, &format!("alert put {wrong}")).code(1).says(&[&format!("{wrong}:8:")]);
+    let resource = cluster.job_file("kind: PrometheusRule\nspec: { groups: [] }");
+    orch(&cluster, &format!("alert put {resource}")).code(1).says(&["below spec:"]);
     let file = cluster.job_file(RULES);
     let put = orch(&cluster, &format!("alert put {file} --name own -p shop -o json")).ok().json();
     assert!(put["warnings"].to_string().contains("no_such_metric has no series"), "{put}");
+    assert!(put["warnings"].to_string().contains("up{job="), "{put}");
     let firing = alert(&cluster, &other, "Now", &["firing"]);
     let pending = alert(&cluster, &other, "Later", &["pending", "firing"]);
     orch(&cluster, "status").ok().says(&["firing", "it is 1"]);
