@@ -17,6 +17,14 @@ labels: { team: storefront }   # any keys and values; the job's only container h
 # --- job type ---------------------------------------------------------------------------------
 replicas: 3                    # service: number of replicas to keep running
 # replicas_owner: autoscaler   # another system sets replicas; orch run no longer changes them
+# autoscale:                   # or the number follows the load; replicas is then optional
+#   min: 2                     # 0: none while it is idle [1]
+#   max: 20
+#   cpu: 70%                   # also memory: 80%, requests: 50/s, latency: 200ms
+#   query: { expr: 'sum(jobs_waiting)', per_replica: 10 }
+#   schedule: [{ cron: "0 8 * * mon-fri", for: 10h, min: 10, zone: UTC }]
+#   down: { stabilization: 5m, step: 100%, every: 15s }   # also up
+#   predict: true              # start replicas ahead of a daily pattern [false]
 # per: node                    # or system job: one replica on every node that fits
 # Without replicas and per, it is a batch job, which can have:
 # timeout: 10m                 # a run that takes longer is stopped [no limit]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::guard::Caller;
-use crate::model::access::Kind::{Job, Secret, Variable};
+use crate::model::access::Kind::{Job, Metrics, Secret, Variable};
 use crate::model::access::Permission;
 use crate::model::access::Verb::{self, Engine, Read, Use};
 use crate::model::job::JobSpec;
@@ -17,6 +17,7 @@ use crate::model::role::Subject;
 use crate::model::secret::SecretName;
 use crate::model::variable::VariableKey;
 use crate::model::workflow::{JobStep, StepAction};
+use crate::series::promql::{Query, QuerySteps};
 use crate::state::State;
 
 /// Prefixes the detail of a refusal with its cause.
@@ -36,6 +37,9 @@ pub(super) fn check_jobs(
     verb: Verb,
     jobs: &[JobSpec],
 ) -> Result<(), Problem> {
+    for job in jobs {
+        job.queries().try_for_each(|(key, expr)| check_query(caller, job, key, expr))?;
+    }
     if caller.token()?.is_none() {
         return Ok(());
     }
@@ -61,6 +65,27 @@ pub(super) fn check_jobs(
         check_powers(caller, job, state.powers_of_new(job))?;
     }
     Ok(())
+}
+
+/// Refuses a query that is not valid, or whose results the caller may not read.
+pub(super) fn check_query(
+    caller: &Caller,
+    job: &JobSpec,
+    key: &str,
+    expr: &str,
+) -> Result<(), Problem> {
+    let field = || format!("job {}: {key}", job.id());
+    if caller.token()?.is_some() {
+        caller
+            .needs(Permission::new(Read, Metrics), Some(&job.project))
+            .map_err(with_cause(field))?;
+    }
+    let invalid = |why: String| Problem::invalid(format!("{}: {why}", field()));
+    let query = Query::parse(expr).map_err(|error| invalid(error.to_string()))?;
+    if !query.is_numeric() {
+        return Err(invalid("is a range or a text; use a number, for example sum(…)".to_owned()));
+    }
+    query.selections(QuerySteps::once(0)).map(drop).map_err(|error| invalid(error.to_string()))
 }
 
 /// Refuses a command with more privileges than its task, unless the caller could submit `changed`:

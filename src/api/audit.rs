@@ -172,6 +172,7 @@ pub(super) fn record_proposal(command: &Command) -> JobVersions {
         | Command::StopJob { job, .. }
         | Command::RollbackJob { job, .. }
         | Command::RestartJob { job } => JobVersions::FromReply(job.clone()),
+        Command::ChangeScaling(change) => JobVersions::FromReply(change.job.clone()),
         Command::ChangeMarathon(change) => JobVersions::Known(match &**change {
             MarathonChange::Deploy(deploy) => details::versions(deploy),
             _ => Vec::new(),

@@ -163,6 +163,7 @@ fn affects_endpoints(event: &Event, id: &JobId) -> bool {
     match event {
         Event::Restored | Event::NodeChanged { .. } => true,
         Event::JobChanged { job, .. }
+        | Event::JobScaled { job, .. }
         | Event::AllocChanged { job, .. }
         | Event::DeploymentChanged { job, .. } => job == id,
         Event::VariableChanged { .. }

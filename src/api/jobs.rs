@@ -3,7 +3,9 @@
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use serde_json::json;
 
+use super::audit::details::AuditDetails;
 use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, JsonBody, Params, PathParam};
@@ -20,6 +22,8 @@ use super::view::query::{
 };
 use crate::jobfile::writer;
 use crate::model::name::{JobId, JobName};
+use crate::model::time::Millis;
+use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::{Command, Reply};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -29,6 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(read_job_spec, Read, Job, Project).audited(),
     route!(list_job_versions, Read, Job, Project).audited(),
     route!(scale_job, Control, Job, Project),
+    route!(unpin_job, Control, Job, Project),
     route!(stop_job, Write, Job, Project),
 ];
 
@@ -150,7 +155,7 @@ pub(super) async fn list_job_versions(
     Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
 }
 
-/// Changes the number of replicas of a service.
+/// Changes the number of replicas of a service. An autoscaled one is pinned to it for a time.
 #[utoipa::path(
     put, path = "/v1/jobs/{name}/scale", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ProjectWrite, WriteHeaders),
@@ -165,8 +170,43 @@ pub(super) async fn scale_job(
     JsonBody(ask): JsonBody<ScaleRequest>,
 ) -> Result<axum::Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    let command = Command::ScaleJob { job: job.clone(), replicas: ask.replicas };
+    let duration = ask.duration.as_deref().map(str::parse::<Millis>).transpose();
+    let command = match duration.map_err(|error| Problem::invalid(format!("for: {error}")))? {
+        Some(duration) => {
+            let action = ScalingAction::Pin { replicas: ask.replicas, duration };
+            ScalingChange { job: job.clone(), action }.into()
+        }
+        None => Command::ScaleJob { job: job.clone(), replicas: ask.replicas },
+    };
     job_changed_reply(job, context.propose(key, command).await?.reply)
+}
+
+/// Resumes the autoscaling of a pinned service.
+#[utoipa::path(
+    delete, path = "/v1/jobs/{name}/scale", tag = "jobs",
+    params(("name" = String, Path, description = "The job's name"), ProjectWrite, WriteHeaders),
+    responses((status = 200, body = JobChanged)),
+)]
+pub(super) async fn unpin_job(
+    State(context): State<Context>,
+    PathParam(name): PathParam<JobName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<axum::Json<JobChanged>, Problem> {
+    let job = JobId { project: project(query.project.as_deref())?, name };
+    let command = Command::from(ScalingChange { job: job.clone(), action: ScalingAction::Unpin });
+    job_changed_reply(job, context.propose(key, command).await?.reply)
+}
+
+impl AuditDetails for ScalingChange {
+    fn audit_details(&self) -> serde_json::Value {
+        match &self.action {
+            ScalingAction::Pin { replicas, duration } => {
+                json!({ "replicas": replicas, "for": duration.to_string() })
+            }
+            ScalingAction::Decide { .. } | ScalingAction::Unpin => serde_json::Value::Null,
+        }
+    }
 }
 
 /// Stops a job, and with `purge` deletes it.

@@ -189,6 +189,13 @@ impl DryRun {
             job.current().runs_as < version
                 && before.is_some_and(|before| job.current().runs_as <= before.current().version)
         });
+        if let (Some(old), Some(new)) = (before.filter(|job| job.active()), self.state.job(&id))
+            && (old.scaling.is_some() || new.scaling.is_some())
+            && old.replicas() != new.replicas()
+        {
+            let (from, to) = (old.replicas(), new.replicas());
+            said.push(format!("the number of replicas changes from {from} to {to} at once"));
+        }
         if spec.placement.together.is_some() {
             self.now = self.now + GROUP_PLACEMENT_DELAY;
         }

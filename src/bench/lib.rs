@@ -23,6 +23,7 @@ use orch_zookeeper as zookeeper;
 mod subprocess;
 pub mod anomalies;
 pub mod alerts;
+mod autoscale;
 mod browser;
 mod cluster;
 pub mod console;

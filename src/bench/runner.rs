@@ -60,6 +60,7 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             let options = schedule::Options { nodes, allocations, runs };
             passes(schedule::run(options, &context.clock), context)
         }
+        BenchVerb::Autoscale { dir } => crate::autoscale::run(dir.as_deref(), context),
         BenchVerb::Forecast { dir } => crate::forecast::run(&dir, context),
         BenchVerb::Projects { projects, replicas, runs } => {
             let options = projects::Options { projects, replicas, runs };

@@ -174,6 +174,11 @@ pub enum BenchVerb {
         /// Directory with windows.json and the CSV files that it lists
         dir: PathBuf,
     },
+    /// Replay loads through autoscaling, beside a model of Kubernetes' HPA
+    Autoscale {
+        /// Directory of CSV files with a header, and a load every 5 minutes [default: generated loads only]
+        dir: Option<PathBuf>,
+    },
     /// Compare forecasts of recorded series with "the same as last week"
     Forecast {
         /// Directory of CSV files with a header, and a row every 5 minutes for more than 14 days

@@ -46,7 +46,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("job", "job timeout cleanup_timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
              publish_not_ready expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
-    ("job", "replicas per completions parallelism", QUOTA),
+    ("job", "replicas autoscale per completions parallelism", QUOTA),
     ("job", "priority", Bounded("`--max-priority`")),
     ("job", "labels", Bounded("a `marathon.id` counts for the project that had it first")),
     ("task", "entrypoint command args env_file ports networks resources limits deploy cpus config \
@@ -110,6 +110,13 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("healthcheck.port", "number", Harmless),
     ("metrics", "port path", Harmless),
     ("logs", "keep size", Harmless),
+    ("autoscale", "min max", QUOTA),
+    ("autoscale", "cpu memory requests latency query schedule up down predict", Harmless),
+    ("autoscale.query", "expr", Bounded("series of the project, with `read:metrics`")),
+    ("autoscale.query", "per_replica", Harmless),
+    ("autoscale.schedule", "cron for min zone", Harmless),
+    ("autoscale.up", "stabilization step every", Harmless),
+    ("autoscale.down", "stabilization step every", Harmless),
     ("placement", "spread max_per_node max_per same together", Harmless),
     ("placement", "require prefer with", NODES),
     ("depends_on", "condition required restart", Harmless),

@@ -122,6 +122,7 @@ pub(super) fn read_item(
         expose: expose.unwrap_or_default(),
         ..JobSpec::new(name?, kind?, tasks)
     };
+    crate::autoscale::read(&fields, &mut spec, report);
     label_container(&mut spec);
     if !says_min_healthy {
         // Half of the deadline, so that a replica can count before it.
@@ -167,7 +168,8 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
 }
 
 /// Keys that have no effect on a workflow.
-const NOT_IN_WORKFLOWS: [&str; 12] = [
+const NOT_IN_WORKFLOWS: [&str; 13] = [
+    "autoscale",
     "replicas",
     "per",
     "replicas_owner",
@@ -212,7 +214,7 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
 const BATCH_ONLY: [&str; 4] = ["timeout", "completions", "parallelism", "retries"];
 
 fn kind(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<JobKind> {
-    if ["replicas", "per"].map(|key| fields.lacks_value(report, key)).contains(&true) {
+    if ["replicas", "per", "autoscale"].map(|key| fields.lacks_value(report, key)).contains(&true) {
         return None;
     }
     let replicas = fields.get("replicas");
@@ -228,6 +230,11 @@ fn kind(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<JobKind> {
             let message = "applies to batch jobs only; remove it, or remove replicas and per";
             item.invalid(report, message);
         }
+    } else if fields.get("autoscale").is_some() {
+        for item in BATCH_ONLY.iter().filter_map(|key| fields.get(key)) {
+            item.invalid(report, "applies to batch jobs only; remove it, or remove autoscale");
+        }
+        return Some(JobKind::Service { replicas: 1 });
     }
     if let Some(item) = per {
         let text = item.text(report, "node")?;

@@ -4,7 +4,7 @@ pub(super) mod expose;
 
 use std::sync::LazyLock;
 
-use crate::options;
+use crate::{autoscale, options};
 
 /// A key with its description.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +39,7 @@ pub(super) const JOB: &[Key] = &[
     key("job", "the job's name; required"),
     key("project", "the project that owns the job [default: default]"),
     key("replicas", "makes it a service: the number of replicas to keep running"),
+    key("autoscale", "makes it a service that follows its load: min, max, and targets such as cpu"),
     key("per", "node makes it a system job: one replica on every node that fits"),
     key("timeout", "batch jobs and workflows: a run that takes longer has failed"),
     key(
@@ -681,6 +682,11 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("healthcheck.port", CHECK_PORT),
         ("metrics", METRICS),
         ("logs", LOGS),
+        ("autoscale", autoscale::KEYS),
+        ("autoscale.query", autoscale::QUERY),
+        ("autoscale.schedule", autoscale::SCHEDULE),
+        ("autoscale.up", autoscale::PACE),
+        ("autoscale.down", autoscale::PACE),
         ("placement", PLACEMENT),
         ("depends_on", DEPENDENCY),
         ("restart", RESTART),

@@ -13,6 +13,7 @@ pub mod writer;
 mod advice;
 mod alert;
 mod artifacts;
+mod autoscale;
 mod budget;
 mod classes;
 mod container;

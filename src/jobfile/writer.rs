@@ -53,6 +53,9 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
         JobKind::Workflow => {}
     }
     put_unless_empty(&mut file, "replicas_owner", json!(spec.replicas_owner));
+    if let Some(policy) = &spec.autoscale {
+        put(&mut file, "autoscale", crate::autoscale::write(policy));
+    }
     if spec.priority != JobSpec::priority_default() {
         put(&mut file, "priority", json!(spec.priority));
     }

@@ -42,6 +42,7 @@ pub const PAGES: &[Page] = pages![
     "builtin-alerts"
     "monitoring"
     "anomalies"
+    "autoscaling"
     "alerts"
     "jobs"
     "fetch"

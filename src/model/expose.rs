@@ -54,6 +54,12 @@ pub struct ExposeSpec {
     /// other projects have routes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confined: bool,
+    /// Set for proxies, never stored: they report its traffic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub autoscaled: bool,
+    /// Set for proxies, never stored: without a replica, requests wait for one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_demand: bool,
     /// Jobs of a project with the same name here may have the same host names and ports; proxies
     /// balance over the replicas of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,6 +102,8 @@ impl ExposeSpec {
             timeout: Self::timeout_default(),
             max_requests: Self::max_requests_default(),
             confined: false,
+            autoscaled: false,
+            on_demand: false,
             share: None,
             standby: None,
             rules: RouteRules::default(),

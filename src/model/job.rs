@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::autoscale::AutoscalePolicy;
 use super::configuration::{OnChange, runs_the_same};
 use super::constraint::{Constraint, NodeProperty};
 pub use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork, Subnet};
@@ -72,6 +73,9 @@ pub struct JobSpec {
     /// change it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas_owner: Option<String>,
+    /// With it, `kind` has only the number of replicas to start with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Arc<AutoscalePolicy>>,
     /// Jobs that have to be ready before a new version starts, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,
@@ -107,6 +111,7 @@ impl JobSpec {
             shutdown_delay: Self::shutdown_delay_default(),
             publish_not_ready: false,
             replicas_owner: None,
+            autoscale: None,
             depends_on: Vec::new(),
             expose: BTreeMap::new(),
             workflow: None,
@@ -224,6 +229,7 @@ impl JobSpec {
     pub fn needs_format_3(&self) -> bool {
         self.adopts_existing
             || self.publish_not_ready
+            || self.autoscale.is_some()
             || self.image_update.is_some()
             || self.depends_on.iter().any(|needed| needed.restart)
             || self.all_tasks().any(|task| task.options.image_check.is_some())

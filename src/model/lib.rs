@@ -12,6 +12,7 @@ pub mod agent;
 pub mod alert;
 pub mod allocation;
 pub mod anomaly;
+pub mod autoscale;
 pub mod certificate;
 pub mod configuration;
 pub mod constraint;

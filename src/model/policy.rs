@@ -247,8 +247,11 @@ impl PolicyCheck {
             Self::Largest(max) => {
                 spec.parts().flat_map(|part| quota_violations(part, max)).collect()
             }
-            Self::MinReplicas(least) => match spec.kind {
-                JobKind::Service { replicas } if replicas < *least => {
+            Self::MinReplicas(least) => match (spec.kind, &spec.autoscale) {
+                (_, Some(policy)) if policy.min < *least => {
+                    [format!("autoscale.min: {} is less than {least}", policy.min)].into()
+                }
+                (JobKind::Service { replicas }, None) if replicas < *least => {
                     [format!("replicas: {replicas} is less than {least}")].into()
                 }
                 _ => BTreeSet::new(),
@@ -265,7 +268,9 @@ fn is_below(path: &str, roots: &[String]) -> bool {
 
 fn quota_violations(spec: &JobSpec, max: &Quota) -> Vec<String> {
     let at_once = match spec.kind {
-        JobKind::Service { replicas } => replicas,
+        JobKind::Service { replicas } => {
+            spec.autoscale.as_ref().map_or(replicas, |policy| policy.max)
+        }
         JobKind::Batch { parallelism, completions, .. } => parallelism.min(completions),
         JobKind::System | JobKind::Workflow => 1,
     };

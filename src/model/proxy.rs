@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::address::AddressRange;
 use super::expose::HostPattern;
-use super::name::{GroupName, NodeName};
+use super::name::{GroupName, JobId, NodeName};
 use super::time::Timestamp;
 
 /// A proxy's settings.
@@ -92,6 +92,21 @@ pub struct ProxyStatus {
     pub requests: f64,
     /// Its ports, with the errors of those that it could not open.
     pub ports: Vec<PortReport>,
+    /// The traffic of autoscaled services.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub traffic: Vec<ServiceTraffic>,
+}
+
+/// The traffic of one port at one proxy, over the last seconds.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ServiceTraffic {
+    pub job: JobId,
+    /// Requests, or connections of a TCP port, per second.
+    pub rate: f64,
+    /// Those in flight or held.
+    pub active: u32,
+    /// Bounds in milliseconds, each with the responses that began within it.
+    pub latencies: Vec<(u64, u32)>,
 }
 
 /// A port of a proxy.

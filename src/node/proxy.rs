@@ -29,6 +29,8 @@ use crate::series::{SampleBatch, SampleGroup};
 
 /// The copy of all services in the proxy's data directory.
 const FILE: &str = "services";
+/// The least time between reports that ask for a first replica.
+const EARLY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The proxy as a member of its cluster.
 pub(super) fn member(config: &Config) -> MemberId {
@@ -133,7 +135,12 @@ impl StatusReporter {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut before = Instant::now();
         loop {
-            tick.tick().await;
+            tokio::select! {
+                _ = tick.tick() => {}
+                () = self.proxy.wait_for_held_request() => {
+                    tokio::time::sleep_until(before + EARLY_REPORT_INTERVAL).await;
+                }
+            }
             let since = std::mem::replace(&mut before, Instant::now()).elapsed().as_secs_f64();
             let access_log = self.config.access_log || self.proxy.access_log().is_used();
             self.cluster.report(&self.current_report(since), access_log).await;
@@ -154,6 +161,7 @@ impl StatusReporter {
             connections: u32::try_from(measured.connections).unwrap_or(u32::MAX),
             requests: if since > 0.1 { new as f64 / since } else { 0.0 },
             ports: self.proxy.ports(),
+            traffic: self.proxy.traffic(),
         }
     }
 

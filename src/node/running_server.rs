@@ -210,6 +210,12 @@ impl Server {
             vault.clone(),
             planners.clone(),
         );
+        supervisor.spawn(server::Autoscaler {
+            consensus: consensus.clone(),
+            agents: handle.clone(),
+            proxies: proxy_reports.clone(),
+            history: history.clone(),
+        });
         let admission = security.as_ref().map(|security| {
             let trust = security.trust.clone();
             server::AdmissionService::service(consensus.clone(), trust.signer, trust.connections)

@@ -70,7 +70,7 @@ pub fn blocked_by<'s>(state: &'s State, job: &'s Job) -> Option<(&'s JobId, Bloc
 
 fn blocker(state: &State, job: &Job, until: DependencyCondition) -> Option<Blocker> {
     let latest = state.latest_deployment(job).filter(|latest| job.runs_current(latest.version));
-    match job.spec().kind {
+    match job.kind() {
         _ if job.outcome == Some(JobOutcome::Failed) => Some(Blocker::Failed),
         _ if job.stopped => Some(Blocker::Stopped),
         JobKind::Batch { .. } => None,
@@ -117,6 +117,7 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
                 _ => format!("{name} is no batch job, and never completes: use healthy"),
             });
         }
+        (None, _) if job.replicas() == 0 && job.starts_on_demand() => return None,
         (None, DependencyCondition::Started | DependencyCondition::Healthy) => {}
     }
     // A job that restarts to learn the new addresses must not find old ones.

@@ -177,6 +177,8 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
     let state = pass.state;
     let from = state.latest_deployment(job).and_then(|latest| job.version(latest.from?));
     let had = from.map_or(0, |from| match from.spec.kind {
+        // The load asks for these, not the new version.
+        _ if job.scaling.is_some() => job.replicas(),
         JobKind::Service { replicas } => replicas,
         _ => 0,
     });

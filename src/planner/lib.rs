@@ -10,6 +10,7 @@ use orch_jobfile as jobfile;
 use orch_model::{self as model, limits};
 use orch_state as state;
 
+pub mod autoscale;
 mod batch;
 mod cleanup;
 pub mod dependencies;

@@ -20,6 +20,7 @@ use crate::model::node::{Node, NodeState};
 use crate::model::resources::ResourceRequest;
 use crate::state::{AllocMove, Reply, Stamp, State};
 
+mod autoscale;
 mod batch;
 mod dependencies;
 mod deployments;

@@ -247,6 +247,11 @@ pub(crate) struct SeriesReader {
 }
 
 impl SeriesReader {
+    /// Gives the next query a budget of its own. Servers that did not respond stay skipped.
+    pub(crate) fn renew_budget(&mut self, cancellation: Cancellation) {
+        self.budget = QueryBudget::new(&self.history.0.memory, cancellation);
+    }
+
     /// The budget of the request.
     pub(crate) fn budget(&self) -> &QueryBudget {
         &self.budget

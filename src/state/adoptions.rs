@@ -43,6 +43,7 @@ impl State {
         let JobKind::Service { replicas } = spec.kind else {
             return Some("only services have copies to begin with".to_owned());
         };
+        let replicas = spec.autoscale.as_ref().map_or(replicas, |policy| policy.bound(replicas));
         if *index >= replicas || !seen.indices.insert(*index) {
             return Some(format!("the job has no copy {index} to spare"));
         }

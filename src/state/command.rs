@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::access::AccessChange;
 use super::alerts::AlertChange;
 use super::anomalies::AnomalyChange;
+use super::autoscale::ScalingChange;
 use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
@@ -350,6 +351,8 @@ pub enum Command {
     ChangeNotifications(Box<NotificationChange>),
     /// Changes rule files or alerts.
     ChangeAlerts(Box<AlertChange>),
+    /// Scales or pins an autoscaled service.
+    ChangeScaling(Box<ScalingChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -367,6 +370,7 @@ macro_rules! match_command {
             $crate::Command::ChangeSecrets($change) => $each,
             $crate::Command::ChangeRoles($change) => $each,
             $crate::Command::ChangeAnomalies($change) => $each,
+            $crate::Command::ChangeScaling($change) => $each,
             $crate::Command::ChangeNotifications($change) => $each,
             $crate::Command::ChangeAlerts($change) => $each,
             $($others)*

@@ -88,6 +88,11 @@ impl State {
         }
         self.index_routes(&id, Some(&job));
         self.index_triggers(&id, Some(&job));
+        if job.active() && job.spec().autoscale.is_some() {
+            self.autoscaled.insert(id.clone());
+        } else {
+            self.autoscaled.remove(&id);
+        }
         let runs_on = !matches!(job.spec().kind, JobKind::Batch { .. });
         if job.active() && runs_on && job.spec().has_templates() {
             self.configured.insert(id.clone(), Arc::new(PathSet::of_tasks(job.spec().all_tasks())))
@@ -110,6 +115,7 @@ impl State {
         self.index_routes(id, None);
         self.index_triggers(id, None);
         self.configured.remove(id);
+        self.autoscaled.remove(id);
         if let Some(job) = self.jobs.remove(id) {
             self.unlink(id, Some(job.spec()));
             self.ownership.index_app(id, Some(job.spec()), None);

@@ -313,7 +313,7 @@ impl ApplyContext<'_> {
             || job.versions.iter().any(|v| v.version > from && v.change == JobChange::Scaled);
         let mut spec = (**job.spec_of(from)).clone();
         if let (true, JobKind::Service { replicas: now }, JobKind::Service { replicas }) =
-            (scaled, job.spec().kind, &mut spec.kind)
+            (scaled, job.kind_for(&spec), &mut spec.kind)
         {
             *replicas = now;
         }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::alerts::AlertEvent;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::anomaly::Anomaly;
+use crate::model::autoscale::ScalingState;
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
@@ -159,6 +160,8 @@ pub enum Event {
         change: AlertEvent,
         message: String,
     },
+    /// An autoscaled service was scaled or pinned, or is held back.
+    JobScaled { job: JobId, scaling: Arc<ScalingState> },
 }
 
 impl Event {
@@ -172,6 +175,7 @@ impl Event {
             | Self::ProjectChanged { message, .. }
             | Self::PlanChanged { message, .. } => Some(message),
             Self::JobChanged { .. }
+            | Self::JobScaled { .. }
             | Self::AnomalyChanged { .. }
             | Self::VariableChanged { .. }
             | Self::AccessChanged { .. }
@@ -481,6 +485,7 @@ impl Event {
                 message: "",
             },
             Self::JobChanged { .. }
+            | Self::JobScaled { .. }
             | Self::AllocChanged { .. }
             | Self::AnomalyChanged { .. }
             | Self::NodeChanged { .. }

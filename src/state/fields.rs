@@ -60,6 +60,7 @@ macro_rules! define_state {
             pub(crate) only_project: Option<ProjectName>,
             // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
             pub(crate) needed_by: NeededBy,
+            pub(crate) autoscaled: OrdSet<JobId>,
             pub(crate) groups: JobGroups,
             pub(crate) route_owners: RouteOwners,
             /// Services, system jobs and workflows that should run and have templates,

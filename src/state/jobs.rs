@@ -11,6 +11,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::autoscale::ScalingAction;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::expose::route_count;
@@ -21,6 +22,7 @@ use super::projects::SpecOrigin;
 use super::{ApplyContext, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{CHECK_WORK_MS, JOB_VERSIONS_KEPT, REPLICAS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
+use crate::model::autoscale::{PIN_DEFAULT, ScalingState};
 use crate::model::configuration::signalled_files;
 use crate::model::deployment::DeploymentId;
 use crate::model::job::{JobKind, JobSpec, UpdateOrder, UpdateStrategy};
@@ -77,6 +79,9 @@ pub struct Job {
     /// The failures of its tasks; none before the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failures: Option<Arc<FailureHistory>>,
+    /// Its number of replicas, if the current version has `autoscale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scaling: Option<Arc<ScalingState>>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -182,9 +187,9 @@ impl Job {
                 || self.spec().update.strategy != UpdateStrategy::Rolling)
     }
 
-    /// Whether another system decides the number of replicas.
+    /// Whether autoscaling or another system decides the number of replicas.
     pub fn replicas_owned(&self) -> bool {
-        self.spec().replicas_owner.is_some()
+        self.spec().replicas_owner.is_some() || self.scaling.is_some()
     }
 
     /// The plan of Marathon's API that has made its current version.
@@ -205,7 +210,7 @@ impl Job {
     /// The desired number of replicas of a service or batch job; a system job depends on the nodes
     /// instead.
     pub fn replicas(&self) -> u32 {
-        match self.spec().kind {
+        match self.kind() {
             _ if !self.active() => 0,
             JobKind::Service { replicas } => replicas,
             JobKind::Batch { completions, .. } => completions,
@@ -259,6 +264,8 @@ impl State {
 impl ApplyContext<'_> {
     /// A policy that is newer than the job only refuses what makes it worse.
     pub(super) fn check_scale(&self, spec: &JobSpec, from: u32, to: u32) -> Result<(), Rejected> {
+        let pinned = spec.autoscale.as_ref().map(|_| spec.with_fixed_replicas(to));
+        let spec = pinned.as_ref().unwrap_or(spec);
         let is_worse = |check: &PolicyCheck| match check {
             PolicyCheck::Largest(_) => to > from,
             PolicyCheck::MinReplicas(_) => to < from,
@@ -333,6 +340,7 @@ impl ApplyContext<'_> {
             };
             let mut job = Job {
                 failures: None,
+                scaling: self.next_scaling(None, spec, true),
                 versions: vec![first],
                 stable: None,
                 deployments: Vec::new(),
@@ -465,6 +473,7 @@ impl ApplyContext<'_> {
         if anew && is_batch {
             job.begun = Some(version);
         }
+        job.scaling = self.next_scaling(Some(&*job), &spec, is_replaced);
         job.versions.push(JobVersion {
             version,
             runs_as,
@@ -519,7 +528,7 @@ impl ApplyContext<'_> {
         };
         let mut spec = (*target.spec).clone();
         if let (JobKind::Service { replicas: now }, JobKind::Service { replicas }) =
-            (job.spec().kind, &mut spec.kind)
+            (job.kind_for(&spec), &mut spec.kind)
         {
             *replicas = now;
         }
@@ -608,6 +617,10 @@ impl ApplyContext<'_> {
         }
         if job.stopped {
             return invalid(format!("job {id} is stopped; submit it again to start it"));
+        }
+        if job.scaling.is_some() {
+            return self
+                .change_scaling(id, &ScalingAction::Pin { replicas, duration: PIN_DEFAULT });
         }
         if now == replicas {
             return Ok(Reply::Job { version, changed: false });

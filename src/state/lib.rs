@@ -15,6 +15,7 @@ mod allocations;
 pub mod anomalies;
 mod anonymous_volumes;
 mod apply;
+pub mod autoscale;
 mod backlog;
 mod backups;
 mod bulk;

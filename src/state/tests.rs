@@ -3,6 +3,7 @@
 mod access;
 mod acme;
 mod anomalies;
+mod autoscale;
 mod alerts;
 mod bounds;
 mod expose;
@@ -460,6 +461,10 @@ fn arb_command() -> impl Strategy<Value = Command> {
         (job(), any::<bool>()).prop_map(|(name, purge)| Command::StopJob { job: id(&name), purge }),
         (job(), 0..4_u32)
             .prop_map(|(name, replicas)| Command::ScaleJob { job: id(&name), replicas }),
+        (job(), 0..3_u64, 1..3_u32, 0..4_u32).prop_map(|(name, version, from, to)| match version {
+            0 => autoscale::submit(&name),
+            _ => autoscale::decide(&name, version, from, to),
+        }),
         node().prop_map(|name| register(&name)),
         (node(), any::<bool>()).prop_map(|(name, lost)| Command::SetNodeState {
             node: name.parse().unwrap(),

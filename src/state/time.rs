@@ -52,6 +52,9 @@ fn shift_job(job: &mut Job, by: i64) {
     shift_all([&mut job.created_at, &mut job.changed_at], by);
     shift_all(job.delay_reset_at.iter_mut().chain(&mut job.labelled_at), by);
     shift_all(job.versions.iter_mut().map(|version| &mut version.at), by);
+    if let Some(scaling) = job.scaling.as_mut().map(Arc::make_mut) {
+        shift_all(scaling.pinned_until.iter_mut().chain([&mut scaling.at]), by);
+    }
     let incidents = job.failures.iter_mut().flat_map(|all| &mut Arc::make_mut(all).incidents);
     shift_all(incidents.map(|incident| &mut incident.reported_at), by);
 }

@@ -26,6 +26,7 @@ pub struct EventRow {
     /// admitted`, `member revoked`, `token created`, `token revoked`, `keys
     /// added`. After a restored snapshot:
     /// `restored`. Cluster time: `set`. Anomalies: `started`, `ended`.
+    /// Jobs with `autoscale` also: `autoscaled`.
     pub change: String,
     /// What it concerns, for example `shop/web.0` or `node n1`.
     #[serde(default)]

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use super::allocation::AllocationRow;
 use super::anomaly::AnomalyRow;
+use super::autoscale::AutoscaleStatus;
 use super::deployment::DeploymentRow;
 use super::incident::IncidentRow;
 use super::run::{RunRow, ScheduleRow};
@@ -90,6 +91,9 @@ pub struct JobStatus {
     /// Its ongoing anomalies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anomalies: Vec<AnomalyRow>,
+    /// Why it has its number of replicas, if it is autoscaled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<AutoscaleStatus>,
     /// Whether an earlier version was healthy and runs something else.
     #[serde(default)]
     pub can_roll_back: bool,
@@ -263,6 +267,9 @@ pub struct JobChanged {
 pub struct ScaleRequest {
     /// The new number of replicas.
     pub replicas: u32,
+    /// How long an autoscaled service keeps it, for example `2h` [default: 1h].
+    #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
+    pub duration: Option<String>,
 }
 
 /// A version of a job.

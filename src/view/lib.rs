@@ -13,6 +13,7 @@ pub mod advice;
 pub mod alert;
 pub mod allocation;
 pub mod anomaly;
+pub mod autoscale;
 pub mod artifact;
 pub mod audit;
 pub mod deployment;

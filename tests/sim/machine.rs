@@ -20,6 +20,7 @@ use orch::rpc::v1::{FileInfo, FoundContainer};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use super::autoscale::cores_of;
 use super::kernel::with_context;
 use super::pipeline::{ARTIFACT, Pipeline, artifact_of};
 
@@ -73,6 +74,8 @@ pub struct SimTask {
     done_at: Option<Duration>,
     /// When it exits, once it was asked to stop.
     ends_at: Option<Duration>,
+    /// Nanoseconds of CPU, and when they were last read.
+    cpu: (u64, Duration),
 }
 
 impl SimTask {
@@ -184,6 +187,7 @@ impl MachineState {
             fails_at,
             done_at: work.filter(|_| !is_bad).map(|length| now + length),
             ends_at: None,
+            cpu: (0, now),
         };
         self.known.insert(order.key.clone(), task);
         handle
@@ -456,9 +460,18 @@ impl Runtime for SimEngine {
 
     fn usage<'a>(
         &'a self,
-        _tasks: &'a [(TaskKey, String)],
+        tasks: &'a [(TaskKey, String)],
     ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>> {
-        Box::pin(async { Ok(Vec::new()) })
+        let now = with_context(|scene| scene.now);
+        let (mut machine, mut samples) = (self.machine.lock(), Vec::new());
+        for (key, handle) in tasks {
+            let Ok(task) = machine.get(key, handle) else { continue };
+            let Some(cores) = cores_of(&task.job, now) else { continue };
+            let used = now.saturating_sub(task.cpu.1).mul_f64(cores).as_nanos() as u64;
+            task.cpu = (task.cpu.0 + used, now);
+            samples.push((key.clone(), UsageSample { cpu: task.cpu.0, ..UsageSample::default() }));
+        }
+        Box::pin(async move { Ok(samples) })
     }
 
     fn disk_used<'a>(&'a self, _owner: &'a TaskOwner) -> RuntimeFuture<'a, BTreeMap<TaskKey, u64>> {

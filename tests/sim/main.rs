@@ -11,6 +11,7 @@
 mod access;
 mod administrator;
 mod agents;
+mod autoscale;
 mod random;
 mod cluster;
 mod disk;

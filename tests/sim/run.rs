@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::administrator::Administrator;
 use super::agents::Fleet;
+use super::autoscale;
 use super::cluster::Cluster;
 use super::http::Client;
 use super::kernel::{HostId, SimContext, with_context};
@@ -209,6 +210,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
         notifications::add_receiver(Client::new(net, access.clone()), servers)
     });
     let mut fleet = Fleet::start(&mut cluster);
+    let autoscales = autoscale::begin(&mut cluster);
     let administrator = Administrator::begin(&mut cluster);
     let mut nemesis = Nemesis::new(&mut cluster);
     let mut upgrade = Upgrade::new(&cluster, plan.storm);
@@ -244,6 +246,9 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     let moved = migration.close(&mut cluster, RECOVERY_TIMEOUT);
     clients.into_iter().for_each(|client| cluster.kernel.end(client, false));
     fleet.heal(&mut cluster);
+    if autoscales {
+        autoscale::end(&mut cluster);
+    }
     let happened = fleet.end(&mut cluster);
     let delivered = notifications::check(&mut cluster);
     cluster
@@ -271,6 +276,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     let was_set = cluster.read(|state| state.time_set().index > 0);
     counts.insert("clusters whose time was set", was_set.into());
     counts.insert("alerts delivered", delivered);
+    counts.insert("autoscaled services", autoscales.into());
     counts.extend(ledger.counts());
     counts.extend(happened);
     counts.extend(moved);

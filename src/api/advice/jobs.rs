@@ -4,6 +4,7 @@ use super::report::{format_saving, too_little_history};
 use super::windows::{WindowSeries, Windows, format_days};
 use crate::api::measurements::reader::{MetricsQueryError, MetricsReader, millis};
 use crate::api::projects::usage::GIB;
+use crate::model::autoscale::ScalingSignal;
 use crate::model::job::{JobKind, TaskSpec};
 use crate::model::quota::Measure;
 use crate::model::resources::ResourceRequest;
@@ -108,6 +109,7 @@ impl JobAdvisor {
         };
         let mut is_idle = !series.has_gaps
             && spec.kind != JobKind::System
+            && !job.starts_on_demand()
             && !present(values(&series.proxied, job, "")).any(|rate| rate > 0.0);
         let (mut tasks, mut job_days, mut cost) = (Vec::new(), f64::MAX, 0.0);
         for task in &spec.tasks {
@@ -141,8 +143,17 @@ impl JobAdvisor {
                 (Measure::Memory, bytes, peaks, sizing::memory(bytes, past)),
             ] {
                 let Some((cause, new)) = sized else { continue };
+                // Autoscaling keeps the usage at its target, whatever is reserved.
+                let signal = if measure == Measure::Cpu {
+                    ScalingSignal::Cpu
+                } else {
+                    ScalingSignal::Memory
+                };
+                let is_target =
+                    spec.autoscale.as_ref().is_some_and(|policy| policy.target(signal).is_some());
                 let is_certain = match cause {
                     SizingCause::Killed(_) => true,
+                    SizingCause::TooLarge(_) | SizingCause::TooSmall(_) if is_target => false,
                     SizingCause::TooLarge(_) => has_enough && !series.has_gaps,
                     _ => has_enough,
                 };

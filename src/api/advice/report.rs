@@ -36,7 +36,7 @@ fn duration(name: &str, text: Option<&str>, default: i64) -> Result<i64, Problem
 
 /// Whether a job runs all the time.
 fn is_sized(job: &Job) -> bool {
-    job.active() && matches!(job.spec().kind, JobKind::Service { replicas: 1.. } | JobKind::System)
+    job.active() && matches!(job.kind(), JobKind::Service { replicas: 1.. } | JobKind::System)
 }
 
 /// Reservations that are too large or too small, growing memory, idle jobs, and when quotas or the

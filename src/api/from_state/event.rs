@@ -69,6 +69,7 @@ impl EventFilter {
         let (job, project, node) = match event {
             Event::Restored => return true,
             Event::JobChanged { job, .. }
+            | Event::JobScaled { job, .. }
             | Event::DeploymentChanged { job, .. }
             | Event::RunChanged { job, .. } => (Some(job), Some(&job.project), None),
             Event::AllocChanged { job, node, .. } => (Some(job), Some(&job.project), Some(node)),
@@ -148,6 +149,18 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
             version: Some(*version),
+            ..bare
+        },
+        Event::JobScaled { job, scaling } => EventRow {
+            kind: "job".to_owned(),
+            change: "autoscaled".to_owned(),
+            project: Some(job.project.to_string()),
+            job: Some(job.name.to_string()),
+            message: format!(
+                "from {} to {}",
+                scaling.decision.from,
+                crate::view::autoscale::sentence(scaling)
+            ),
             ..bare
         },
         Event::AllocChanged { alloc, job, index, node, change, status, health, message } => {

@@ -252,6 +252,11 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
     let is_workflow = job.spec().kind == JobKind::Workflow;
     let runs = state.runs().of(id).rev().filter(|_| is_workflow).take(RUNS_SHOWN);
     let anomalies = state.anomalies().of(id).iter().filter(|one| one.is_ongoing());
+    let scaling = job.spec().autoscale.as_ref().zip(job.scaling.as_ref());
+    let autoscale = scaling.filter(|_| job.active()).map(|(policy, scaling)| {
+        let blocked = unplaced.as_ref().and_then(Option::as_ref);
+        crate::view::autoscale::status(policy, scaling, blocked.map(|why| why.message.as_str()))
+    });
     JobStatus {
         row: row_of(now, id, job, &counts),
         sentence: subject.sentence(),
@@ -274,6 +279,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
             .collect(),
         incidents: job.incidents().map(|one| incident::row(now, id, job, one)).collect(),
         anomalies: anomalies.map(|one| crate::view::anomaly::row(one)).collect(),
+        autoscale,
         can_roll_back: job.rollback_target(None).is_some(),
         exposed: exposed(state, job),
         runs: runs.map(|one| run::row(state, now, one)).collect(),

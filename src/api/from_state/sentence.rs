@@ -317,6 +317,9 @@ impl SummaryInput<'_> {
                     let why = unplaced::no_node_reason(self.state, self.job.spec());
                     format!("has no node to run on: {why}")
                 }
+                _ if self.job.starts_on_demand() => {
+                    "is idle: scaled to 0 replicas until it is needed".to_owned()
+                }
                 _ => "is scaled to 0 replicas".to_owned(),
             };
         }

@@ -241,6 +241,8 @@ impl<'c> AppEntry<'c> {
         let mut former = self.former(self.job.current());
         if self.job.stopped && former.spec.kind != JobKind::System {
             Arc::make_mut(&mut former.spec).kind = JobKind::Service { replicas: 0 };
+        } else if self.job.scaling.is_some() {
+            Arc::make_mut(&mut former.spec).kind = self.job.kind();
         }
         former
     }

@@ -8,6 +8,7 @@ use super::cluster::{
 use super::{Case, case};
 use crate::model::allocation::{AllocStatus, StopReason, TaskState};
 use crate::model::anomaly::Anomaly;
+use crate::model::autoscale::PIN_DEFAULT;
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
@@ -22,6 +23,7 @@ use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::model::time::Timestamp;
 use crate::state::anomalies::AnomalyChange;
+use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::projects::ProjectChange;
 use crate::state::{Adoption, AllocMove, Command};
 
@@ -97,6 +99,17 @@ pub(super) const CASES: &[Case] = &[
     case("100,000 replicas", |cluster| {
         cluster.fleet();
         vec![Command::StopJob { job: job("web"), purge: true }]
+    }),
+    case("100 pins of a job of 1 MiB", |cluster| {
+        cluster.begin_with("large", large_versions);
+        let autoscale = spec("{ job: a, image: a, autoscale: { max: 9, cpu: 70% } }").autoscale;
+        let scaled = submit(JobSpec { autoscale, ..large(cluster, "a") });
+        cluster.apply([scaled]);
+        let pin = |replicas| {
+            let action = ScalingAction::Pin { replicas, duration: PIN_DEFAULT };
+            Command::from(ScalingChange { job: job("large"), action })
+        };
+        (1..=cluster.size(100) as u32).map(pin).collect()
     }),
     case("100 times a job of 1 MiB", |cluster| {
         cluster.begin_with("large", large_versions);

@@ -8,10 +8,11 @@ use reqwest::Method;
 use super::progress::{self, WaitTarget};
 use crate::client::ApiCall;
 use crate::context::Context;
-use crate::failure::{Exit, Outcome};
-use crate::output::format::{count, job_name};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::time::Millis;
+use crate::output::format::{count, job_name, printable};
 use crate::target::{JobRef, ProjectFlag};
-use crate::view::job::{JobChanged, ScaleRequest};
+use crate::view::job::{JobChanged, JobStatus, ScaleRequest};
 use crate::view::query::ProjectWrite;
 
 /// Flags of `orch scale`.
@@ -19,9 +20,11 @@ use crate::view::query::ProjectWrite;
 #[command(after_help = "Examples:
   orch scale web=5
   orch scale web=5 shop/worker=0
-  orch scale web=5 --wait          wait until all replicas are ready")]
+  orch scale web=5 --wait          wait until all replicas are ready
+  orch scale web=20 --for 2h       pin an autoscaled service
+  orch scale web=auto              resume its autoscaling")]
 pub(crate) struct ScaleArgs {
-    /// Services, each with its number of replicas
+    /// Services, each with its number of replicas, or auto to resume autoscaling
     #[arg(required = true, value_name = "JOB=N")]
     targets: Vec<ScaleTarget>,
     #[command(flatten)]
@@ -29,13 +32,17 @@ pub(crate) struct ScaleArgs {
     /// Wait until all replicas are ready
     #[arg(long, short)]
     wait: bool,
+    /// How long an autoscaled service keeps the number [default: 1h]
+    #[arg(long = "for", value_name = "DURATION")]
+    duration: Option<Millis>,
 }
 
 /// A job and its number of replicas.
 #[derive(Debug, Clone)]
 struct ScaleTarget {
     job: JobRef,
-    replicas: u32,
+    /// None: `auto`.
+    replicas: Option<u32>,
 }
 
 impl FromStr for ScaleTarget {
@@ -44,42 +51,57 @@ impl FromStr for ScaleTarget {
         let (job, number) =
             text.split_once('=').ok_or("the number of replicas is missing; use JOB=N")?;
         let job = job.parse().map_err(|error: crate::target::JobRefError| error.to_string())?;
-        let replicas = number
-            .parse()
+        let replicas = (number != "auto")
+            .then(|| number.parse::<u32>())
+            .transpose()
             .map_err(|_| format!("{number:?} is not a valid number of replicas; use JOB=N"))?;
         Ok(Self { job, replicas })
     }
 }
 
 pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
+    if args.duration.is_some() && args.targets.iter().any(|target| target.replicas.is_none()) {
+        return Err(Failure::usage("--for has no effect on JOB=auto; remove it"));
+    }
+    let mut lines = Vec::new();
     let mut changed = Vec::new();
     let mut goals = Vec::new();
     for ScaleTarget { job, replicas } in &args.targets {
         let id = job.id(&args.project)?;
         let query = ProjectWrite { project: Some(id.project.to_string()) };
-        let call = ApiCall::new(Method::PUT, ["jobs", id.name.as_str(), "scale"])
-            .query(&query)
-            .json(&ScaleRequest { replicas: *replicas })?
-            .hint("orch status");
+        let path = ["jobs", id.name.as_str(), "scale"];
+        let duration = args.duration.map(|time| format!("{}ms", time.0));
+        let call = match *replicas {
+            Some(replicas) => {
+                ApiCall::new(Method::PUT, path).json(&ScaleRequest { replicas, duration })?
+            }
+            None => ApiCall::new(Method::DELETE, path),
+        };
+        let call = call.query(&query).hint("orch status");
         let job: JobChanged = context.client.json(call).await.map_err(|failure| {
             failure.after(goals.iter().map(|goal: &WaitTarget| goal.id.to_string()))
         })?;
+        // The job is scaled also if the caller may not read it.
+        let read = ApiCall::new(Method::GET, ["jobs", id.name.as_str()]).query(&query);
+        let status: Option<JobStatus> = context.client.json(read).await.ok();
+        let name = job_name(&job.project, &job.job);
+        lines.push(match (*replicas, status.and_then(|status| status.autoscale)) {
+            (None, _) if job.changed => format!("{name} is autoscaled again"),
+            (None, _) => format!("{name} is not pinned"),
+            (Some(_), Some(scaling)) => {
+                let sentence = printable(&scaling.sentence);
+                format!("{name} scaled to {sentence}; resume with: orch scale {name}=auto")
+            }
+            (Some(replicas), None) => {
+                let verb = if job.changed { "scaled to" } else { "already has" };
+                let replicas = count(replicas.into(), "replica", "replicas");
+                format!("{name} {verb} {replicas} (version {})", job.version)
+            }
+        });
         goals.push(WaitTarget { scaled: true, ..WaitTarget::new(id, job.version) });
         changed.push(job);
     }
-    context.output.value(&changed, || {
-        let lines: Vec<_> = changed
-            .iter()
-            .zip(&args.targets)
-            .map(|(job, target)| {
-                let name = job_name(&job.project, &job.job);
-                let verb = if job.changed { "scaled to" } else { "already has" };
-                let replicas = count(target.replicas.into(), "replica", "replicas");
-                format!("{name} {verb} {replicas} (version {})", job.version)
-            })
-            .collect();
-        lines.join("\n")
-    })?;
+    context.output.value(&changed, || lines.join("\n"))?;
     if !args.wait {
         return Ok(Exit::DONE);
     }

@@ -184,7 +184,7 @@ fn describe_change(event: &EventRow) -> String {
             "created" => format!("created as {version}"),
             "completed" => "complete".to_owned(),
             "failed" => "failed".to_owned(),
-            "stopped" | "purged" => change.to_owned(),
+            "stopped" | "purged" | "autoscaled" => change.to_owned(),
             _ => format!("{change}, now {version}"),
         },
         "deployment" => {

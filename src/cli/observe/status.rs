@@ -207,6 +207,11 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
             text.push_str(&format!("  {}\n", printable(problem)));
         }
     }
+    if let Some(scaling) = &status.autoscale {
+        let (min, max, since) = (scaling.min, scaling.max, age(output.now, scaling.decided_at));
+        let sentence = printable(&scaling.sentence);
+        text.push_str(&format!("autoscale {min} to {max}, {since} ago: {sentence}\n"));
+    }
     text.push_str(&limits(&status.spec));
     text.extend(status.images.iter().map(image_line));
     let blocked = status.blocked_by.iter().map(|other| &other.message);

@@ -206,6 +206,10 @@ pub const ANOMALIES_KEPT_PER_JOB: usize = 16;
 pub const ANOMALY_JOBS_MAX: usize = 1000;
 /// Anomalies that start or end at a time; others follow a minute later.
 pub const ANOMALY_CHANGES_MAX: usize = 50;
+/// Entries of `autoscale.schedule`.
+pub const AUTOSCALE_SCHEDULES_MAX: usize = 16;
+/// The time for which `orch scale` pins an autoscaled service.
+pub const AUTOSCALE_PIN_MS_MAX: u64 = 30 * 86_400_000;
 /// Incidents kept of each job.
 pub const INCIDENTS_KEPT_PER_JOB: usize = 5;
 /// Milliseconds without a failure after which a job's incident is over.

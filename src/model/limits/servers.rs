@@ -223,6 +223,8 @@ pub const ACCESS_LOG_TIMEOUT_MS: u64 = 10_000;
 pub const ACCESS_LOG_PROXY_KEPT_MS: u64 = 10 * 60 * 1000;
 /// Bytes of a report of a proxy. Internal.
 pub const PROXY_REPORT_BYTES_MAX: usize = 4 << 20;
+/// Requests that a proxy holds for one port of a service that is scaled to zero.
+pub const PROXY_HELD_REQUESTS_MAX: usize = 1000;
 /// Connections of clients to a proxy; further ones wait.
 pub const PROXY_CONNECTIONS_MAX: usize = 100_000;
 /// Bytes of the head of a request to a proxy.

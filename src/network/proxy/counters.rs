@@ -1,8 +1,10 @@
 //! A proxy's counters: in memory, and those of requests without locks.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use super::autoscale::TrafficMeter;
 use super::callers::CallerTable;
 
 /// The upper bounds of the histogram of response times, in milliseconds.
@@ -41,6 +43,8 @@ pub(super) struct BackendCounters {
     times: [AtomicU64; BOUNDS_MS.len() + 1],
     micros: AtomicU64,
     pub(super) callers: CallerTable,
+    /// Set for autoscaled services.
+    pub(super) traffic: OnceLock<Box<TrafficMeter>>,
 }
 
 impl BackendCounters {

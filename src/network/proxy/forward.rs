@@ -91,10 +91,15 @@ impl Forwarding<'_> {
         mut request: request::Parts,
         body: Incoming,
     ) -> Result<Response<ResponseBody>, ForwardError> {
-        let (client, backend, started) = (self.client, self.backend, Instant::now());
+        let (client, backend, mut started) = (self.client, self.backend, Instant::now());
         let exposed = &backend.exposed;
         let permit =
             Arc::new(backend.try_acquire().ok_or(ForwardError::Busy(exposed.max_requests))?);
+        if backend.record_demand() {
+            Box::pin(backend.hold(&client.shared)).await?;
+            // The start of a replica must not count as its latency.
+            started = Instant::now();
+        }
         let sticky_alloc =
             exposed.sticky.then(|| headers::sticky_alloc(&request.headers, backend)).flatten();
         let (has_body, length) = (!body.is_end_stream(), body.size_hint().exact());

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use arc_swap::ArcSwap;
 use rustix::process::{Resource, getrlimit};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -43,6 +43,8 @@ pub(super) struct Shared {
     /// The connections and requests in flight.
     pub(super) tasks: TaskTracker,
     pub(super) errors: ErrorLog,
+    /// A request waits for the first replica of a service.
+    pub(super) held: Notify,
     pub(super) rules: RuleState,
     pub(super) started: Instant,
     /// No new connections, and no new requests on those that are open.
@@ -78,6 +80,7 @@ impl Proxy {
             connections: Arc::new(Semaphore::new(connections_max)),
             tasks: TaskTracker::new(),
             errors: ErrorLog::default(),
+            held: Notify::new(),
             started: Instant::now(),
             stop: CancellationToken::new(),
         }));

@@ -6,6 +6,7 @@
 //! replicas. Start at `request` for what happens to a request, at `backend` for which replica gets
 //! it.
 
+mod autoscale;
 mod backend;
 mod bodies;
 mod callers;

@@ -159,6 +159,7 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
     }
     let now = ReplicaPool { stable: usual, canaries, share: usize::from(service.canary_share) };
     backend.replicas.store(Arc::new(now));
+    backend.release_held();
 }
 
 /// Opens the ports that the table needs, and closes the others.

@@ -54,6 +54,9 @@ async fn connect(
     rules::admit(shared, backend, from)?;
     let permit =
         Arc::new(backend.try_acquire().ok_or(ForwardError::Busy(backend.exposed.max_requests))?);
+    if backend.record_demand() {
+        Box::pin(backend.hold(shared)).await?;
+    }
     let connector = Connector { backend, timeout: shared.config.timeouts.connect, client };
     let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
     loop {

@@ -165,6 +165,12 @@ impl Query {
         promql_parser::parser::parse(&text).map(Self).map_err(|error| guard::invalid(&error))
     }
 
+    /// Whether its result is a scalar or an instant vector.
+    pub fn is_numeric(&self) -> bool {
+        use promql_parser::parser::value::ValueType;
+        matches!(self.0.value_type(), ValueType::Scalar | ValueType::Vector)
+    }
+
     /// The selections that it needs, by their text.
     ///
     /// # Errors

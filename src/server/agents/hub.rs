@@ -264,6 +264,7 @@ impl AgentHub {
                         Event::Restored => all = true,
                         Event::AllocChanged { .. }
                         | Event::JobChanged { .. }
+                        | Event::JobScaled { .. }
                         | Event::DeploymentChanged { .. }
                         | Event::VariableChanged { .. }
                         | Event::AnomalyChanged { .. }

@@ -20,6 +20,7 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
     match event {
         Event::Restored => return false,
         Event::JobChanged { job, .. }
+        | Event::JobScaled { job, .. }
         | Event::AllocChanged { job, .. }
         | Event::DeploymentChanged { job, .. } => {
             if !jobs.contains(job) {
@@ -126,6 +127,9 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
 /// How proxies reach a job.
 fn expose(state: &State, id: &JobId, job: &Job) -> BTreeMap<PortName, ExposeSpec> {
     let mut all = job.spec().expose.clone();
+    for exposed in all.values_mut() {
+        (exposed.autoscaled, exposed.on_demand) = (job.scaling.is_some(), job.starts_on_demand());
+    }
     for exposed in all.values_mut().filter(|exposed| exposed.hosts.is_empty()) {
         exposed.confined = state.confines_routes(id);
     }

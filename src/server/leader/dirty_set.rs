@@ -62,6 +62,7 @@ impl DirtySet {
     fn handle_event(&mut self, event: &Event) {
         match event {
             Event::JobChanged { job, .. }
+            | Event::JobScaled { job, .. }
             | Event::DeploymentChanged { job, .. }
             | Event::RunChanged { job, .. } => self.mark_dirty([job.clone()]),
             Event::AllocChanged { job, change, status, .. } => {
@@ -86,7 +87,7 @@ impl DirtySet {
     /// Adds the jobs that wait for the one that has changed, or end after it.
     fn mark_dependents(&mut self, state: &State, event: &Event) {
         let job = match event {
-            Event::JobChanged { job, .. } => job,
+            Event::JobChanged { job, .. } | Event::JobScaled { job, .. } => job,
             Event::AllocChanged { job, change, .. }
                 if !matches!(
                     change,

@@ -6,6 +6,7 @@ use super::{
     JobWrite, MarathonChange, MarathonDeploy, PlanRecord, TargetVersion, VersionDeclaration,
 };
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
+use crate::model::autoscale::{PIN_DEFAULT, ScalingCause, ScalingDecision};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
@@ -113,10 +114,18 @@ impl ApplyContext<'_> {
         self.check_dependencies(&spec)?;
         let spec = self.check_exposed(&spec)?;
         let spec = self.claim_names(spec);
-        if let JobKind::Service { replicas } = spec.kind {
+        let pins = spec.autoscale.is_some() && *change == JobChange::Scaled;
+        if let JobKind::Service { replicas } = spec.kind
+            && (pins || spec.autoscale.is_none())
+        {
             self.renumber_for_scale_down(&write.job, leave, replicas);
         }
         let mut job = self.require_job(&write.job)?;
+        if let (true, Some(from), JobKind::Service { replicas }) = (pins, runs, spec.kind) {
+            let decision = ScalingDecision::new(from, replicas, ScalingCause::Pinned);
+            let until = Some(self.stamp.at + PIN_DEFAULT);
+            job.scaling = Some(self.record_scaling(&write.job, decision, until));
+        }
         self.push_declared(&write.job, &mut job, (spec, Some(declaration.clone())), *change, None);
         Ok(())
     }

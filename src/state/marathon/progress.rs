@@ -55,9 +55,11 @@ impl ApplyContext<'_> {
                 Some(Event::DeploymentChanged { job, change, message, .. }) => {
                     (job, (*change == DeploymentChange::Failed).then_some(message))
                 }
-                Some(Event::JobChanged { job, .. } | Event::AllocChanged { job, .. }) => {
-                    (job, None)
-                }
+                Some(
+                    Event::JobChanged { job, .. }
+                    | Event::JobScaled { job, .. }
+                    | Event::AllocChanged { job, .. },
+                ) => (job, None),
                 _ => continue,
             };
             let Some(plan) = self.state.marathon.holder(job) else { continue };

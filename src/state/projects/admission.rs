@@ -119,13 +119,14 @@ impl State {
         self.render_templates(&spec, &meter).map(drop)
     }
 
-    /// A job with the number of replicas that it has now, if another system sets that.
+    /// A job with the number of replicas that it has now, if autoscaling or another system sets that.
     pub(crate) fn with_owned_replicas(&self, spec: &Arc<JobSpec>) -> Arc<JobSpec> {
         let mut spec = spec.clone();
-        let known =
-            self.jobs.get(&spec.id()).filter(|job| job.active() && spec.replicas_owner.is_some());
+        let known = self.jobs.get(&spec.id()).filter(|job| {
+            job.active() && (spec.replicas_owner.is_some() || spec.autoscale.is_some())
+        });
         if let (Some(now @ JobKind::Service { .. }), JobKind::Service { .. }) =
-            (known.map(|job| job.spec().kind), spec.kind)
+            (known.map(|job| job.kind_for(&spec)), spec.kind)
         {
             Arc::make_mut(&mut spec).kind = now;
         }

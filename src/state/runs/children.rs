@@ -345,13 +345,21 @@ impl ApplyContext<'_> {
             None => Ok(()),
         };
         check(host_privileges(job.spec()).first().map(ToString::to_string).or(identity))?;
+        let pins = job.scaling.is_some() && set.contains_key("replicas");
         let spec =
             Arc::new(set::apply_set(job.spec(), set, self.state.is_format_2()).map_err(invalid)?);
         if self.state.ownership().is_active() {
             self.work.add(work::of(&spec));
             check(self.state.powers_of_new(&spec).first().map(ToString::to_string))?;
         }
-        match self.submit_job(&spec, None) {
+        let submitted = match spec.kind {
+            JobKind::Service { replicas } if pins => {
+                self.check_scale(&spec, job.replicas(), replicas)?;
+                self.submit_job(&spec, None).and_then(|_| self.scale_job(id, replicas))
+            }
+            _ => self.submit_job(&spec, None),
+        };
+        match submitted {
             Ok(Reply::Job { version, .. }) => Ok(version),
             Ok(_) => Err(invalid(format!("{id} was not changed"))),
             Err(rejected) => {

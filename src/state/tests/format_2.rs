@@ -87,6 +87,8 @@ pub(super) fn later_commands() -> Vec<Command> {
             crate::model::anomaly::Anomaly::example("web".parse().unwrap(), 0).into(),
         ])
         .into(),
+        super::autoscale::submit("web"),
+        super::autoscale::decide("web", 1, 1, 2),
         Command::Continue,
         Command::ResizeJob { spec: super::service("web", 2), if_version: 1, marathon: None },
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },

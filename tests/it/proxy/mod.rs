@@ -3,6 +3,7 @@
 mod access_log;
 mod acme;
 mod acme_mock;
+mod autoscale;
 mod bad_clients;
 pub mod certificates;
 mod load;

@@ -144,6 +144,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /v1/runs/{id}/answer",
             "POST /v1/runs/{id}/retry",
             "PUT /v1/jobs/{name}/scale",
+            "DELETE /v1/jobs/{name}/scale",
             "DELETE /v1/receivers/{name}",
             "DELETE /v1/silences/{id}",
             "POST /v1/receivers/{name}/test",

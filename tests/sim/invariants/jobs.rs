@@ -8,7 +8,8 @@ use orch::model::name::AllocId;
 use orch::state::State;
 
 use super::{
-    availability, batches, capacity, formats, quotas, releases, replica_slots, runs, traffic, ttl,
+    autoscale, availability, batches, capacity, formats, quotas, releases, replica_slots, runs,
+    traffic, ttl,
 };
 
 /// The observed history of jobs.
@@ -56,11 +57,13 @@ impl JobHistory {
                 runs::check(index, before, now);
                 releases::check(index, before, now);
                 quotas::check(index, before, now);
+                autoscale::check(index, before, now);
             }
         }
         runs::times(index, now, &mut self.fired);
         replica_slots::check(index, now, &self.returned);
         capacity::check(index, now);
+        crate::autoscale::observe(now);
         self.last = Some((index, now.clone()));
     }
 

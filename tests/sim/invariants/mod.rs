@@ -1,6 +1,7 @@
 //! The invariants, one file each with its reason.
 
 mod agreement;
+mod autoscale;
 mod batches;
 mod capacity;
 mod zk_import;

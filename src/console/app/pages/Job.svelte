@@ -12,6 +12,7 @@
   import Deployment from '../parts/Deployment.svelte';
   import EventSearch from '../parts/EventSearch.svelte';
   import Failure from '../parts/Failure.svelte';
+  import Autoscale from '../parts/Autoscale.svelte';
   import Incidents from '../parts/Incidents.svelte';
   import JobAlerts from '../parts/JobAlerts.svelte';
   import JobFile from '../parts/JobFile.svelte';
@@ -110,6 +111,7 @@
     {#if session.may('read:alert')}<JobAlerts {project} {job} />{/if}
     <div class="card stack tight">
       <p class="sentence">{localTimes(status.sentence)}</p>
+      <Autoscale status={status.autoscale} />
       {#if status.incident && !status.sentence?.includes(status.incident)}<p class="bad">
           {localTimes(status.incident)}
         </p>{/if}

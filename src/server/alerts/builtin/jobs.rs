@@ -32,7 +32,7 @@ const LOOP_QUIET: Millis = Millis::from_secs(300);
 const STABLE_AFTER: Millis = Millis::from_secs(30);
 
 fn is_long_running(job: &Job) -> bool {
-    matches!(job.spec().kind, JobKind::Service { replicas: 1.. } | JobKind::System)
+    matches!(job.kind(), JobKind::Service { replicas: 1.. } | JobKind::System)
 }
 
 fn is_lost(state: &State, node: &NodeName) -> bool {

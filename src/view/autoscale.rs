@@ -1,0 +1,105 @@
+//! Autoscaling: the status of a service, and the sentences for decisions.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::time::Time;
+use crate::model::autoscale::{
+    AutoscalePolicy, ScalingCause, ScalingLimit, ScalingSignal, ScalingState, SignalReading,
+};
+use crate::model::time::Millis;
+
+/// The last decision about an autoscaled service.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AutoscaleStatus {
+    /// The fewest replicas.
+    pub min: u32,
+    /// The most replicas.
+    pub max: u32,
+    /// The number of replicas, why, and what holds it back.
+    pub sentence: String,
+    /// `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`, `requested`, `pinned`,
+    /// `unpinned` or `stabilizing`.
+    pub cause: String,
+    /// `max`, `quota`, `unplaced` or `no_measurements`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_back_by: Option<String>,
+    /// When it was made.
+    pub decided_at: Time,
+    /// When autoscaling resumes, if the number is pinned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned_until: Option<Time>,
+}
+
+/// The status; `unplaced` says why replicas have no node.
+pub fn status(
+    policy: &AutoscalePolicy,
+    scaling: &ScalingState,
+    unplaced: Option<&str>,
+) -> AutoscaleStatus {
+    let limit = unplaced.map(|_| "unplaced").or(scaling.decision.limit.map(<&str>::from));
+    let more = unplaced.map(|why| format!("; held back: {why}")).unwrap_or_default();
+    AutoscaleStatus {
+        min: policy.min,
+        max: policy.max,
+        sentence: format!("{}{more}", sentence(scaling)),
+        cause: <&str>::from(scaling.decision.cause).to_owned(),
+        held_back_by: limit.map(str::to_owned),
+        decided_at: scaling.at.into(),
+        pinned_until: scaling.pinned_until.map(Time::from),
+    }
+}
+
+/// For example `12 replicas, since CPU was 91 % of a target of 70 %`.
+pub fn sentence(scaling: &ScalingState) -> String {
+    let decision = &scaling.decision;
+    let cause = match decision.cause {
+        ScalingCause::Load => String::new(),
+        ScalingCause::Stabilizing => "waiting to scale down".to_owned(),
+        ScalingCause::Submitted => "since the job was submitted".to_owned(),
+        ScalingCause::Minimum => "its minimum".to_owned(),
+        ScalingCause::Schedule => "by its schedule".to_owned(),
+        ScalingCause::Forecast => "ahead of the predicted load".to_owned(),
+        ScalingCause::Idle => "since it was idle".to_owned(),
+        ScalingCause::Requested => "since it had requests".to_owned(),
+        ScalingCause::Pinned => {
+            format!("pinned for {}", scaling.pinned_until.unwrap_or(scaling.at).since(scaling.at))
+        }
+        ScalingCause::Unpinned => "no longer pinned".to_owned(),
+    };
+    let inputs = decision.inputs.iter().map(reading).collect::<Vec<_>>().join(", ");
+    let why = match (cause.is_empty(), inputs.is_empty()) {
+        (true, true) => String::new(),
+        (true, false) => format!(", since {inputs}"),
+        (false, true) => format!(", {cause}"),
+        (false, false) => format!(", {cause}; {inputs}"),
+    };
+    let limit = match decision.limit {
+        None => "",
+        Some(ScalingLimit::Max) => "; held back by autoscale.max",
+        Some(ScalingLimit::Quota) => "; held back by the quota of its project",
+        Some(ScalingLimit::NoMeasurements) => "; not scaling down without measurements",
+    };
+    format!("{} replica{}{why}{limit}", decision.to, if decision.to == 1 { "" } else { "s" })
+}
+
+fn reading(input: &SignalReading) -> String {
+    let (name, verb, unit, each) = match input.signal {
+        ScalingSignal::Cpu => ("CPU", "was", " %", ""),
+        ScalingSignal::Memory => ("memory", "was", " %", ""),
+        ScalingSignal::Requests => ("requests", "were", "/s", " per replica"),
+        ScalingSignal::Latency => ("latency", "was", "", ""),
+        ScalingSignal::Query => ("the query", "was", "", " per replica"),
+    };
+    let amount = |thousandths: u64| match input.signal {
+        ScalingSignal::Latency => Millis(thousandths).to_string(),
+        _ if input.target >= 10_000 => format!("{:.0}{unit}", thousandths as f64 / 1000.0),
+        _ => format!("{}{unit}", thousandths as f64 / 1000.0),
+    };
+    match input.value.map(amount) {
+        Some(value) => {
+            format!("{name} {verb} {value}{each} of a target of {}", amount(input.target))
+        }
+        None => format!("{name} {verb} not measured"),
+    }
+}

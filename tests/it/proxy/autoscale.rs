@@ -1,0 +1,43 @@
+//! Autoscaling with real measurements: to zero and back, by CPU, by a query, and pinned.
+
+use super::{browser, get, runtime, wait_for, web};
+use crate::support::{Cluster, LONG, wait_until};
+
+#[test]
+fn services_follow_their_load_and_a_request_waits_for_the_first_replica() {
+    let mut cluster = Cluster::single("process");
+    let proxy = cluster.proxy("p1", &[]);
+    let status_shows = |job: &str, text: &str| {
+        wait_until(text, LONG, || {
+            let output = cluster.orch(&["status", job]);
+            if output.stdout.contains(text) { Ok(()) } else { Err(output.to_string()) }
+        });
+    };
+    let job = |name: &str, script: &str, target: &str| {
+        format!(
+            "job: {name}\ncommand: [sh, -c, '{script}']\nresources: {{ cpu: 0.05, memory: 16Mi }}\n\
+             autoscale: {{ max: 2, {target} }}\n"
+        )
+    };
+    let queue = |expr: &str| {
+        job("queue", "exec sleep 600", &format!("query: {{ expr: '{expr}', per_replica: 10 }}"))
+    };
+    cluster.submit(&job("busy", "while :; do sleep 0.02; done", "cpu: 0.1%"));
+    cluster.submit(&queue("vector(15)"));
+    let refused = cluster.orch(&["run", &cluster.job_file(&queue("a[5m]"))]).to_string();
+    assert!(refused.contains("autoscale.query.expr"), "{refused}");
+    let more = "expose: { http: { host: web.example } }\nshutdown_delay: 0s\n\
+                autoscale: { min: 0, max: 2, requests: 500/s, down: { stabilization: 2s } }";
+    cluster.submit(&web(1, 1, more));
+    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
+    wait_for(&runtime, &client, "http://web.example/", "version 1");
+
+    status_shows("queue", "2 replicas, since the query was 15 per replica of a target of 10");
+    status_shows("busy", "2 replicas, since CPU was");
+    status_shows("web", "0 replicas, since it was idle");
+    cluster.orch(&["scale", "busy=0", "--for", "2h", "--wait"]).ok().says(&["pinned for 2h"]);
+    cluster.orch(&["scale", "busy=auto", "--wait"]).ok().says(&["autoscaled again"]);
+
+    let (status, text) = runtime.block_on(get(&client, "http://web.example/")).unwrap();
+    assert_eq!(status, 200, "{text}");
+}
