@@ -212,6 +212,15 @@ update:                        # when a new version replaces the old one
   deadline: 5m                 # the deployment fails after this time without progress [5m]
   auto_revert: true            # revert a failed deployment to the last healthy version [true]
   # canary: 1                  # number of canary replicas; implies strategy: canary
+  # steps:                     # instead of promote and traffic: the steps before the promotion
+  #   - traffic: 5%            # the canaries' share of the requests through proxies
+  #   - check: 5m              # compare the new version with the old one for this time
+  #   - pause: manual          # wait for an operator, or for a time
+  # checks:                    # what each check requires, besides no restarts
+  #   errors: 1%               # percentage points that the error rate may grow by
+  #   latency: +20%            # how much the 95th percentile may grow
+  #   query: sum(queued) < 100 # a PromQL comparison that has to hold at the end
+  #   job: smoke-test          # a batch job or workflow that has to succeed
   # promote: manual            # when the other replicas follow: manual, auto, or after a time, for
                                # example 10m [manual for canary, auto for blue-green]
   # traffic: 5%                # canary: its part of the requests that pass through proxies, until it is

@@ -62,6 +62,16 @@ pub(super) fn check_jobs(
                 .map_or(Ok(()), |other| check_secrets_and_identity(caller, state, other.spec()));
             checked.map_err(with_cause(starts))?;
         }
+        if let Some(name) = job.update.check_job() {
+            let starts = || format!("job {id} starts job {name}");
+            let checked = caller.needs_on(Permission::new(verb, Job), project, Some(name.as_str()));
+            checked.map_err(with_cause(starts))?;
+            // It calls the canary, which runs the caller's code.
+            let other = state.job(&JobId { project: job.project.clone(), name: name.clone() });
+            let checked = other
+                .map_or(Ok(()), |other| check_secrets_and_identity(caller, state, other.spec()));
+            checked.map_err(with_cause(starts))?;
+        }
         check_powers(caller, job, state.powers_of_new(job))?;
     }
     Ok(())

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 
 use super::admission::{check_identity, check_rollback};
+use super::audit::details::AuditDetails;
 use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, PathParam};
@@ -20,6 +21,7 @@ use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
 use crate::state::Command;
+use crate::state::checks::StepChange;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_deployments, Read, Job, List),
@@ -31,6 +33,13 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(rollback_job, Control, Job, Project),
     route!(restart_job, Control, Job, Project),
 ];
+
+impl AuditDetails for StepChange {
+    /// No request proposes it.
+    fn audit_details(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
+}
 
 /// Deployments, newest first. Only the last few of each job are kept.
 #[utoipa::path(
@@ -110,6 +119,7 @@ async fn write(
 
 /// Promotes a deployment: replaces the remaining replicas after a canary, or switches traffic to
 /// the second set of a blue-green deployment. All canaries, or the whole set, must be ready.
+/// Remaining steps are skipped.
 #[utoipa::path(
     post, path = "/v1/deployments/{id}/promote", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), WriteHeaders),
@@ -140,7 +150,7 @@ pub(super) async fn pause_deployment(
     write(&context, key, deployment, command).await
 }
 
-/// Resumes a paused deployment. Its deadline starts again.
+/// Resumes a paused deployment, or ends a manual pause among its steps. Its deadline starts again.
 #[utoipa::path(
     post, path = "/v1/deployments/{id}/resume", tag = "deployments",
     params(("id" = String, Path, description = "Deployment ID, for example d17"), WriteHeaders),

@@ -27,6 +27,7 @@ use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
 use crate::model::dependency::topological_ranks;
+use crate::model::deployment::Deployment;
 use crate::model::job::{JobSpec, Promotion};
 use crate::model::name::JobId;
 use crate::model::policy::ScanVerdict;
@@ -199,6 +200,11 @@ impl DryRun {
         if spec.placement.together.is_some() {
             self.now = self.now + GROUP_PLACEMENT_DELAY;
         }
+        if let Some(steps) = self.deployment(&id).and_then(Deployment::running_steps) {
+            let left: Vec<_> =
+                steps.spec.steps.iter().skip(steps.done).map(ToString::to_string).collect();
+            said.push(format!("the plan assumes that the canaries pass: {}", left.join(", ")));
+        }
         let outcome = self.run(&spec)?;
         if outcome.truncated {
             said.push(format!(
@@ -243,6 +249,11 @@ impl DryRun {
                 busy |= self.apply_placement(command, &id, &mut outcome)?;
             }
             busy |= self.simulate_agents()?;
+            let in_steps = self.deployment(&id).filter(|one| one.running_steps().is_some());
+            if let Some(deployment) = in_steps.map(|one| one.id) {
+                // Refused until the canaries are ready.
+                busy |= self.apply(Command::PromoteDeployment { deployment }).is_ok();
+            }
             // The simulation skips the waiting time between the steps of an update.
             self.now = self.now + spec.update.min_healthy + Millis(1);
             if !busy {
@@ -252,6 +263,10 @@ impl DryRun {
         }
         outcome.truncated = true;
         Ok(outcome)
+    }
+
+    fn deployment(&self, id: &JobId) -> Option<&Deployment> {
+        self.state.latest_deployment(self.state.job(id)?).map(|latest| &**latest)
     }
 
     /// Whether a canary or second set is promoted automatically later, which stops old replicas.

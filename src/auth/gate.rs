@@ -52,6 +52,7 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Proxies/Certificates", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Proxies/Certify", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Proxies/Report", AllowedCallers::Only(MemberRole::Proxy)),
+    ("/orch.v1.Proxies/ReportChecks", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Proxies/AccessLog", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Files/Keep", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Files/Fetch", AllowedCallers::Only(MemberRole::Agent)),

@@ -124,7 +124,11 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("reschedule", "attempts within delay factor", Harmless),
     ("disconnect", "replace_after stop_after", Harmless),
     ("update", "strategy max_parallel min_healthy order deadline canary promote traffic keep_old \
-                auto_revert max_unavailable max_surge", Harmless),
+                auto_revert max_unavailable max_surge steps checks", Harmless),
+    ("update.steps", "traffic check pause", Harmless),
+    ("update.checks", "errors latency", Harmless),
+    ("update.checks", "query", Bounded("series of the project, with `read:metrics`")),
+    ("update.checks", "job", JOBS),
     ("expose", "mode balance sticky redirect_to_https priority group timeout max_requests", Harmless),
     ("expose", "strip_prefix upstream ca insecure server_name proxy_protocol headers allow auth \
                 rate_limit max_body compress access_log acme", Harmless),

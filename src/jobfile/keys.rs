@@ -649,6 +649,23 @@ pub(super) const UPDATE: &[Key] = &[
     ),
     key("keep_old", "blue-green only: how long the old version keeps running [default: 5m]"),
     key("auto_revert", "revert a failed deployment to the last healthy version [default: true]"),
+    key("steps", "canary only, instead of promote and traffic: the steps before the promotion"),
+    key("checks", "what each check among the steps requires [default: only no restarts]"),
+];
+
+/// Keys of an item of `update.steps`.
+pub(super) const UPDATE_STEP: &[Key] = &[
+    key("traffic", "the canaries' share of the requests through proxies, for example 5%"),
+    key("check", "compare the new version with the old one for this time, at least 5s"),
+    key("pause", "wait for a duration, or with manual for an operator"),
+];
+
+/// Keys of `update.checks`.
+pub(super) const UPDATE_CHECKS: &[Key] = &[
+    key("errors", "percentage points that the error rate may grow by, for example 1%"),
+    key("latency", "how much the 95th percentile may grow, for example +20%"),
+    key("query", "a PromQL comparison that has to hold at the end of each check"),
+    key("job", "a batch job or workflow that each check starts, and that has to succeed"),
 ];
 
 /// All keys of a job file, by section, for documentation and completion.
@@ -693,6 +710,8 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("reschedule", RESCHEDULE),
         ("disconnect", DISCONNECT),
         ("update", UPDATE),
+        ("update.steps", UPDATE_STEP),
+        ("update.checks", UPDATE_CHECKS),
         ("expose", expose::EXPOSE),
         ("expose.headers", expose::HEADERS),
         ("expose.auth", expose::AUTH),

@@ -251,6 +251,7 @@ pub(super) fn update(
         policy.auto_revert = revert;
     }
     policy.traffic = fields.get("traffic").and_then(|item| traffic(&item, policy.strategy, report));
+    policy.steps = crate::checks::read(&fields, kind, policy.strategy, report);
     (policy, says_min_healthy)
 }
 

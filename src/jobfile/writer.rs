@@ -623,7 +623,10 @@ fn update(spec: &JobSpec) -> Value {
         UpdateStrategy::Rolling => {}
         UpdateStrategy::Canary { count, promote } => {
             put(&mut map, "canary", json!(count));
-            put(&mut map, "promote", promotion(promote));
+            match &policy.steps {
+                Some(steps) => crate::checks::write(&mut map, steps),
+                None => put(&mut map, "promote", promotion(promote)),
+            }
             let share = |share: u16| json!(format!("{}%", f64::from(share) / 10.0));
             put_unless_empty(&mut map, "traffic", policy.traffic.map_or(Value::Null, share));
         }

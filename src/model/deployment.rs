@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::checks::StepProgress;
 use super::name::JobId;
 use super::reason::Reason;
 use super::time::Timestamp;
@@ -71,9 +72,18 @@ pub struct Deployment {
     /// The span that has caused it; none below format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<SpanContext>,
+    /// Its progress in `update.steps`; none if it has none or skips them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Box<StepProgress>>,
 }
 
 impl Deployment {
+    /// Its steps, unless it is paused, promoted or finished.
+    pub fn running_steps(&self) -> Option<&StepProgress> {
+        let is_running = self.status == DeploymentStatus::Running && self.promoted_at.is_none();
+        self.steps.as_deref().filter(|_| is_running)
+    }
+
     /// Whether it is running or paused.
     pub fn active(&self) -> bool {
         matches!(self.status, DeploymentStatus::Running | DeploymentStatus::Paused)

@@ -238,6 +238,7 @@ impl JobSpec {
             || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_3)
             || self.all_tasks().any(TaskSpec::is_process_with_volumes)
             || self.update.limits.is_some()
+            || self.update.steps.is_some()
             || self.expose.values().any(ExposeSpec::needs_format_3)
             || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
             || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())

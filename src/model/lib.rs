@@ -14,6 +14,7 @@ pub mod allocation;
 pub mod anomaly;
 pub mod autoscale;
 pub mod certificate;
+pub mod checks;
 pub mod configuration;
 pub mod constraint;
 pub mod container;

@@ -7,8 +7,12 @@
 //! Rescheduling gives up late: after 50 attempts with up to five minutes between them, about four
 //! hours. So an outage of its database does not leave a service down.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
+use super::checks::UpdateSteps;
+use super::name::JobName;
 use super::time::Millis;
 
 /// Restarts on the node after a task has exited.
@@ -106,6 +110,21 @@ pub struct UpdatePolicy {
     /// Replaces `order` and `max_parallel`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<UpdateLimits>,
+    /// What canaries go through before their promotion; replaces `promote` and `traffic`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Arc<UpdateSteps>>,
+}
+
+impl UpdatePolicy {
+    /// The query of its checks.
+    pub fn query(&self) -> Option<&str> {
+        self.steps.as_ref()?.checks.query.as_deref()
+    }
+
+    /// The job that its checks start.
+    pub fn check_job(&self) -> Option<&JobName> {
+        self.steps.as_ref()?.checks.job.as_ref()
+    }
 }
 
 /// How far the number of replicas may fall and rise during a planned change. At most one is zero.
@@ -161,6 +180,7 @@ impl Default for UpdatePolicy {
             auto_revert: true,
             traffic: None,
             limits: None,
+            steps: None,
         }
     }
 }

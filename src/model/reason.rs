@@ -133,6 +133,12 @@ reasons! {
     },
     /// `update.deadline` has passed without progress.
     "no_progress" => NoProgress { deadline: Millis, awaited: Box<str> },
+    /// One of `update.steps` has started or is done.
+    "canary_step" => CanaryStep { detail: Box<str> },
+    /// A check has failed.
+    "canary_failed" => CanaryFailed { detail: Box<str> },
+    /// A check has too little data.
+    "canary_inconclusive" => CanaryInconclusive { detail: Box<str> },
     /// A user aborted it.
     "aborted" => Aborted,
     /// It was cancelled through Marathon's API.

@@ -33,6 +33,8 @@ pub struct Service {
     /// The canaries' share of the requests through proxies, in thousandths; 0: the same as other
     /// replicas.
     pub canary_share: u16,
+    /// Identifies the running check of its deployment; 0: none.
+    pub check_round: u64,
 }
 
 /// A port of a service.
@@ -217,6 +219,7 @@ impl From<&v1::Service> for Service {
             not_ready: from.not_ready.iter().map(replica).collect(),
             legacy_name,
             exposed,
+            check_round: from.check_round,
             canary_share: u16::try_from(from.canary_share).unwrap_or_default(),
         }
     }
@@ -441,6 +444,7 @@ impl Service {
             not_ready: self.not_ready.iter().map(replica).collect(),
             exposed,
             restricted,
+            check_round: self.check_round,
             canary_share: u32::from(self.canary_share),
         }
     }

@@ -94,6 +94,8 @@ impl RunningProxy {
         tokio::spawn(follow(source, services.clone(), end.clone()));
         tokio::spawn(cluster.clone().follow(certificates.clone(), end.clone()));
         let proxy = Proxy::start(config.clone(), services, certificates, &env);
+        let checks = cluster.clone().report_checks(proxy.clone());
+        tokio::spawn(end.clone().run_until_cancelled_owned(checks));
         let (name, log) = (config.name.to_string(), proxy.access_log());
         let searches = cluster.clone().serve_access_log(name, log, config.access_log);
         tokio::spawn(end.clone().run_until_cancelled_owned(searches));

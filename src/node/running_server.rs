@@ -216,6 +216,11 @@ impl Server {
             proxies: proxy_reports.clone(),
             history: history.clone(),
         });
+        supervisor.spawn(server::CheckController {
+            consensus: consensus.clone(),
+            history: history.clone(),
+            proxies: proxy_reports.clone(),
+        });
         let admission = security.as_ref().map(|security| {
             let trust = security.trust.clone();
             server::AdmissionService::service(consensus.clone(), trust.signer, trust.connections)

@@ -66,7 +66,10 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     }
     // Others may wait for its outcome when they start again.
     let is_needed = || {
-        let starts = |job: &Job| job.spec().workflow.as_ref().is_some_and(|w| w.starts(&id.name));
+        let starts = |job: &Job| {
+            job.spec().update.check_job() == Some(&id.name)
+                || job.spec().workflow.as_ref().is_some_and(|w| w.starts(&id.name))
+        };
         pass.state.needed_by(id).next().is_some()
             || pass.state.jobs().any(|(other, job)| other.project == id.project && starts(job))
     };

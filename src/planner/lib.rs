@@ -11,6 +11,7 @@ use orch_model::{self as model, limits};
 use orch_state as state;
 
 pub mod autoscale;
+pub mod analysis;
 mod batch;
 mod cleanup;
 pub mod dependencies;

@@ -153,6 +153,9 @@ fn current_wait(
     let set = state.set_size(job);
     let waiting = is_unpromoted(job, deployment);
     if waiting && progress.ready >= set {
+        if let Some(steps) = deployment.running_steps() {
+            return super::analysis::step_wait(deployment, steps, now);
+        }
         return promotion_wait(state, now, job, deployment);
     }
     let (until, then) = deadline(state, job, deployment);

@@ -12,6 +12,7 @@ use super::alerts::AlertChange;
 use super::anomalies::AnomalyChange;
 use super::autoscale::ScalingChange;
 use super::certificates::CertificateChange;
+use super::checks::StepChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
 use super::notifications::NotificationChange;
@@ -353,6 +354,8 @@ pub enum Command {
     ChangeAlerts(Box<AlertChange>),
     /// Scales or pins an autoscaled service.
     ChangeScaling(Box<ScalingChange>),
+    /// Decides on the current step of a deployment.
+    ChangeStep(Box<StepChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -371,6 +374,7 @@ macro_rules! match_command {
             $crate::Command::ChangeRoles($change) => $each,
             $crate::Command::ChangeAnomalies($change) => $each,
             $crate::Command::ChangeScaling($change) => $each,
+            $crate::Command::ChangeStep($change) => $each,
             $crate::Command::ChangeNotifications($change) => $each,
             $crate::Command::ChangeAlerts($change) => $each,
             $($others)*

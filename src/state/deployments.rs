@@ -87,6 +87,7 @@ impl ApplyContext<'_> {
             let mut latest = (**latest).clone();
             if !has_none && job.runs_current(latest.version) {
                 latest.version = version;
+                self.assign_steps(&mut latest, job);
                 self.state.deployments.insert(latest.id, Arc::new(latest));
                 return;
             }
@@ -114,7 +115,7 @@ impl ApplyContext<'_> {
         let at = self.stamp.at;
         let failed =
             reverts.and_then(|id| self.state.deployment(id)).filter(|one| one.trace.is_some());
-        let deployment = Deployment {
+        let mut deployment = Deployment {
             id: DeploymentId(self.state.next_deployment),
             job: id.clone(),
             version,
@@ -127,7 +128,9 @@ impl ApplyContext<'_> {
             changed_at: at,
             progress_at: at,
             trace: failed.map(|failed| self.state.deployment_span(failed)).or(self.trace),
+            steps: None,
         };
+        self.assign_steps(&mut deployment, job);
         job.deployments.push(deployment.id);
         let surplus = job.deployments.len().saturating_sub(DEPLOYMENTS_KEPT_PER_JOB);
         for old in job.deployments.drain(..surplus) {
@@ -142,7 +145,7 @@ impl ApplyContext<'_> {
         self.state.deployments.insert(deployment.id, Arc::new(deployment));
     }
 
-    fn emit_deployment(
+    pub(super) fn emit_deployment(
         &mut self,
         deployment: &Deployment,
         change: DeploymentChange,
@@ -157,7 +160,7 @@ impl ApplyContext<'_> {
         });
     }
 
-    fn set_deployment(
+    pub(super) fn set_deployment(
         &mut self,
         mut deployment: Deployment,
         status: DeploymentStatus,
@@ -184,7 +187,10 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn active_deployment(&self, id: DeploymentId) -> Result<(Deployment, Arc<Job>), Rejected> {
+    pub(super) fn active_deployment(
+        &self,
+        id: DeploymentId,
+    ) -> Result<(Deployment, Arc<Job>), Rejected> {
         let deployment = self.require_deployment(id)?;
         let job = self.state.jobs.get(&deployment.job).cloned();
         match job {
@@ -222,6 +228,10 @@ impl ApplyContext<'_> {
         }
         let at = self.stamp.at;
         deployment.promoted_at = Some(at);
+        if deployment.steps.is_some() {
+            // A check may have paused it.
+            deployment.reason = Reason::NONE;
+        }
         deployment.progress_at = at;
         deployment.status = DeploymentStatus::Running;
         self.emit_deployment(&deployment, DeploymentChange::Promoted, Reason::NONE);
@@ -250,7 +260,19 @@ impl ApplyContext<'_> {
     ) -> Result<Reply, Rejected> {
         let (mut deployment, _) = self.active_deployment(id)?;
         let status = if paused { DeploymentStatus::Paused } else { DeploymentStatus::Running };
-        if deployment.status != status {
+        let mut changes = deployment.status != status;
+        if let Some(steps) = deployment.steps.as_mut().filter(|_| deployment.promoted_at.is_none())
+        {
+            if !paused && !changes && steps.awaits_operator() {
+                steps.done += 1;
+                changes = true;
+            }
+            // An interrupted step begins again.
+            if changes {
+                steps.reset(self.stamp.index);
+            }
+        }
+        if changes {
             // The time during which it was paused does not count.
             deployment.progress_at = self.stamp.at;
             self.set_deployment(deployment, status, Reason::NONE);

@@ -55,7 +55,10 @@ impl State {
     /// Whether an allocation can receive traffic and belongs to the active set. If a replica has no
     /// allocation in that set, one of an earlier deployment serves instead.
     pub fn serves(&self, job: &Job, alloc: &Allocation) -> bool {
-        if !alloc.available() || self.was_never_promoted(job, alloc) {
+        if !alloc.available()
+            || self.was_never_promoted(job, alloc)
+            || self.is_withdrawn_canary(job, alloc)
+        {
             return false;
         }
         let Some(sets) = self.blue_green_sets(job) else { return true };
@@ -66,8 +69,11 @@ impl State {
                 || self.live_in(&alloc.job, alloc.index).any(better))
     }
 
-    /// Whether it belongs to a second set that was aborted before its promotion.
+    /// Whether it belongs to a second set, or to canaries with steps, aborted before the promotion.
     pub fn was_never_promoted(&self, job: &Job, alloc: &Allocation) -> bool {
+        if self.is_withdrawn_canary(job, alloc) {
+            return !job.runs_current(alloc.version);
+        }
         let has_served =
             |known: &JobVersion| known.was_healthy && job.runs_alike(known.version, alloc.version);
         if job.runs_current(alloc.version) || job.versions.iter().any(has_served) {

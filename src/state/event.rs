@@ -374,6 +374,8 @@ pub enum DeploymentChange {
     Failed,
     /// It was superseded by a newer one.
     Superseded,
+    /// One of its steps has started or is done.
+    Step,
 }
 
 /// A change of an allocation.

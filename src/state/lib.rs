@@ -20,6 +20,7 @@ mod backlog;
 mod backups;
 mod bulk;
 pub mod certificates;
+pub mod checks;
 pub mod codec;
 pub mod command;
 mod cost;

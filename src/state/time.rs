@@ -79,6 +79,7 @@ fn shift_alloc(alloc: &mut Allocation, by: i64) {
 fn shift_deployment(deployment: &mut Deployment, by: i64) {
     let Deployment { started_at, changed_at, progress_at, promoted_at, .. } = deployment;
     shift_all([started_at, changed_at, progress_at].into_iter().chain(promoted_at), by);
+    shift_all(deployment.steps.iter_mut().filter_map(|steps| steps.since.as_mut()), by);
 }
 
 impl State {

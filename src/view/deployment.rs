@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::checks::DeploymentSteps;
 use super::job::Failure;
 use super::time::Time;
 
@@ -40,6 +41,9 @@ pub struct DeploymentRow {
     pub waits: Option<DeploymentWait>,
     /// All canaries or the whole second set are ready, and it is waiting for promotion.
     pub needs_promotion: bool,
+    /// Its steps, with the figures of both versions; absent if it has none or skips them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<DeploymentSteps>,
     /// When it was promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<Time>,

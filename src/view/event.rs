@@ -16,7 +16,8 @@ pub struct EventRow {
     /// `access`, `alert`, `anomaly`, `time` or `restored`.
     pub kind: String,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
-    /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
+    /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,
+    /// `promoted`, `paused`,
     /// `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
     /// `status`, `health`, `exited`, `oom`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
     /// `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,

@@ -37,7 +37,9 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     };
     let newest = status.deployments.first();
     let under_way = newest.filter(|known| matches!(known.status.as_str(), "running" | "paused"));
-    if newest.is_some_and(|known| known.needs_promotion) {
+    if newest.and_then(|known| known.steps.as_ref()).is_some_and(|steps| steps.needs_resume) {
+        add(format!("orch deploy resume {name}"), "continue with the next step");
+    } else if newest.is_some_and(|known| known.needs_promotion) {
         add(format!("orch deploy promote {name}"), "complete the deployment");
     }
     if under_way.is_some_and(|known| known.status == "paused") {

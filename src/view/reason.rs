@@ -28,6 +28,9 @@ impl Render for Reason {
                     cause.sentence()
                 )
             }
+            Self::CanaryStep { detail }
+            | Self::CanaryFailed { detail }
+            | Self::CanaryInconclusive { detail } => detail.to_string(),
             Self::CleanupFailed { step, cancel, cause } => {
                 format!("{}; {step} failed: {}", cancel.sentence(), cause.sentence())
             }

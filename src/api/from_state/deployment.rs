@@ -1,8 +1,10 @@
 //! Converts deployments to the API's JSON types.
 
 use super::job::failures_of_version;
+use crate::model::checks::UpdateStep;
 use crate::model::deployment::{Deployment, DeploymentStatus};
-use crate::model::job::UpdateStrategy;
+use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
+use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use crate::planner::progress::{ProgressReport, progress};
 use crate::state::{Job, State};
@@ -53,6 +55,7 @@ pub(crate) fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Dep
             then: wait.then,
         }),
         needs_promotion,
+        steps: crate::view::checks::steps(deployment),
         promoted_at: deployment.promoted_at.map(Into::into),
         reverts: deployment.reverts.map(|id| id.to_string()),
         reverted_by,
@@ -84,8 +87,30 @@ fn needs_promotion(
     deployment.status == DeploymentStatus::Running
         && job.spec().update.strategy != UpdateStrategy::Rolling
         && deployment.promoted_at.is_none()
+        && deployment.steps.as_ref().is_none_or(|steps| steps.awaits_operator())
         && deployment.from.is_some_and(|from| !job.runs_current(from))
         && progress.ready >= state.set_size(job)
+}
+
+/// Warnings about steps that would have no effect, or would pause a deployment.
+pub(super) fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+    let Some(update) = &spec.update.steps else { return Vec::new() };
+    let mut warnings = Vec::new();
+    let has_traffic = update.steps.iter().any(|step| matches!(step, UpdateStep::Traffic(_)));
+    if spec.expose.is_empty() && (has_traffic || update.checks.needs_proxies()) {
+        warnings.push("update: traffic, errors and latency need a proxy; add expose".to_owned());
+    }
+    if let Some(name) = &update.checks.job {
+        let id = JobId { project: spec.project.clone(), name: name.clone() };
+        let kind = state.job(&id).map(|job| job.spec().kind);
+        if !matches!(kind, Some(JobKind::Batch { .. } | JobKind::Workflow)) {
+            warnings.push(format!(
+                "update.checks.job: there is no batch job or workflow {id} yet; checks pause \
+                 without it"
+            ));
+        }
+    }
+    warnings
 }
 
 /// The latest deployments of a job, newest first.

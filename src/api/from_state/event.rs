@@ -337,6 +337,7 @@ fn deployment_change_name(change: DeploymentChange) -> &'static str {
     match change {
         DeploymentChange::Started => "started",
         DeploymentChange::Promoted => "promoted",
+        DeploymentChange::Step => "step",
         DeploymentChange::Paused => "paused",
         DeploymentChange::Resumed => "resumed",
         DeploymentChange::Successful => "successful",

@@ -512,6 +512,7 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     // In a Compose file, they were filled in.
     let is_filled = spec.labels.contains_key(COMPOSE_SERVICE_LABEL);
     let mut warnings = if is_filled { Vec::new() } else { variables_in(spec) };
+    warnings.extend(super::deployment::step_warnings(state, spec));
     warnings.extend(never_fits(state, spec));
     warnings.extend(state.inactive_block(&spec.project).map(|why| why.to_string()));
     warnings.extend(above_quota(state, spec));

@@ -292,7 +292,10 @@ impl SummaryInput<'_> {
             (true, Some(Promotion::After(_))) => {
                 "ready, waiting for automatic promotion".to_owned()
             }
-            (true, _) => "ready, waiting for promotion".to_owned(),
+            (true, _) => match &latest.steps {
+                Some(steps) => format!("ready, at {steps}"),
+                None => "ready, waiting for promotion".to_owned(),
+            },
         };
         format!("runs version {from} and is testing version {version} in {what}: {then}{trouble}")
     }

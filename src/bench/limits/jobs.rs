@@ -24,6 +24,7 @@ use crate::model::quota::Measure;
 use crate::model::time::Timestamp;
 use crate::state::anomalies::AnomalyChange;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
+use crate::state::checks::{StepChange, StepDecision};
 use crate::state::projects::ProjectChange;
 use crate::state::{Adoption, AllocMove, Command};
 
@@ -145,6 +146,20 @@ pub(super) const CASES: &[Case] = &[
     case("a job of 1 MiB", |cluster| {
         cluster.begin_with("large", large_versions);
         vec![Command::CompleteDeployment { deployment: cluster.deployment("large") }]
+    }),
+    case("a failed check of 100,000 replicas", |cluster| {
+        cluster.fleet();
+        let mut next = web(cluster);
+        let text =
+            "{ job: a, image: a, replicas: 1, update: { canary: 1, steps: [{ check: 5m }] } }";
+        next.update = spec(text).update;
+        next.tasks[0].command = vec!["other".to_owned()];
+        let first = cluster.deployment("web");
+        cluster.apply([Command::CompleteDeployment { deployment: first }, submit(next)]);
+        let deployment = cluster.deployment("web");
+        let steps = cluster.state.deployment(deployment).and_then(|one| one.running_steps());
+        let (round, decision) = (steps.expect("steps").round, StepDecision::Fail("errors".into()));
+        vec![StepChange { deployment, round, decision, report: None }.into()]
     }),
     case("the revert of 100,000 replicas", |cluster| {
         cluster.fleet();

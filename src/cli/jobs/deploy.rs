@@ -70,7 +70,7 @@ With --wait, the exit code is 0 if the deployment succeeds and 1 if it does not.
     #[command(after_help = "Example:
   orch deploy pause web     continue with: orch deploy resume web")]
     Pause(DeploymentSelector),
-    /// Resume a paused deployment
+    /// Resume a paused deployment, or continue after a manual pause
     #[command(after_help = "Example:
   orch deploy resume web")]
     Resume(DeploymentSelector),
@@ -253,7 +253,14 @@ async fn write(
 async fn status(which: &DeploymentSelector, wait: bool, context: &Context) -> Outcome {
     let row = resolve(which, context).await?;
     if !wait || is_finished(&row) {
-        context.output.value(&row, || with_failures(&row, &context.output))?;
+        // After a failed check, the job's newest deployment is the revert, which has no figures.
+        let failed = match &row.reverts {
+            Some(id) => read(id, context).await.ok().filter(|failed| failed.steps.is_some()),
+            None => None,
+        };
+        let failed = failed.map(|failed| format!("\n{}", describe(&failed, &context.output)));
+        let text = || with_failures(&row, &context.output) + failed.as_deref().unwrap_or_default();
+        context.output.value(&row, text)?;
         return Ok(if wait { exit_of(&row) } else { Exit::DONE });
     }
     let wrong =
@@ -313,6 +320,15 @@ pub(crate) fn describe(row: &DeploymentRow, output: &Output) -> String {
         }
         line("replicas", &value);
     }
+    if let Some(steps) = &row.steps {
+        line(
+            "steps",
+            &format!("{} of {} done: {}", steps.done, steps.all.len(), steps.all.join(", ")),
+        );
+        if let Some(share) = &steps.traffic {
+            line("traffic", &format!("{share} to version {}", row.version));
+        }
+    }
     if let Some(waits) = &row.waits {
         line("waiting for", &waits.what);
         line("since", &format!("{} ago", age(output.now, waits.since)));
@@ -335,6 +351,25 @@ pub(crate) fn describe(row: &DeploymentRow, output: &Output) -> String {
     line("started", &format!("{} ago", age(output.now, row.started_at)));
     if is_finished(row) {
         line("ended", &format!("{} ago", age(output.now, row.changed_at)));
+    }
+    text + &comparison(row)
+}
+
+/// Both versions' figures in the current or last check, side by side.
+fn comparison(row: &DeploymentRow) -> String {
+    let Some(check) = row.steps.as_ref().and_then(|steps| steps.check.as_ref()) else {
+        return String::new();
+    };
+    let line = |[name, old, new, result, limit]: [&str; 5]| {
+        let text = format!("{name:<10} {old:>12} {new:>12}  {result:<12}  {limit}");
+        format!("    {}\n", printable(text.trim_end()))
+    };
+    let [old, new] =
+        [row.from.unwrap_or_default(), row.version].map(|one| format!("VERSION {one}"));
+    let mut text = format!("  check        step {}, over {}s\n", check.step, check.seconds);
+    text += &line(["CRITERION", &old, &new, "RESULT", "LIMIT"]);
+    for one in &check.criteria {
+        text += &line([&one.name, &one.old, &one.new, &one.result, &one.limit].map(String::as_str));
     }
     text
 }

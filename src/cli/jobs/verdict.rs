@@ -155,6 +155,25 @@ fn evaluate_active(
     {
         return JobVerdict::Failed(format!("waiting for {}", printable(what)));
     }
+    if deployment.reason_code.as_deref() == Some("canary_inconclusive") && !goal.wait_for_promotion
+    {
+        return JobVerdict::Failed(format!(
+            "the deployment is paused: {0}\n  orch deploy resume {1}     repeat the check\n  \
+             orch deploy promote {1}    skip the remaining steps\n  \
+             orch deploy abort {1}      revert to the last healthy version",
+            printable(&deployment.reason),
+            goal.id
+        ));
+    }
+    let pause = deployment.steps.as_ref().filter(|steps| steps.needs_resume);
+    if let Some(steps) = pause.filter(|_| deployment.needs_promotion && !goal.wait_for_promotion) {
+        return JobVerdict::NeedsPromotion(format!(
+            "waiting at step {} of {}; continue with the next step: orch deploy resume {}",
+            steps.done + 1,
+            steps.all.len(),
+            goal.id
+        ));
+    }
     if deployment.needs_promotion
         && !goal.wait_for_promotion
         && waits.is_none_or(|waits| waits.until.is_none())

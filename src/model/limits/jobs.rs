@@ -200,6 +200,10 @@ pub const CONFIG_FILE_BYTES_MAX: usize = 256 << 10;
 pub const JOB_VERSIONS_KEPT: usize = 20;
 /// Deployments kept of each job.
 pub const DEPLOYMENTS_KEPT_PER_JOB: usize = 10;
+/// Steps under `update.steps`.
+pub const UPDATE_STEPS_MAX: usize = 32;
+/// Bytes of `update.checks.query`.
+pub const CHECK_QUERY_BYTES_MAX: usize = 4096;
 /// Anomalies kept of each job.
 pub const ANOMALIES_KEPT_PER_JOB: usize = 16;
 /// Jobs whose anomalies are kept; those of the job that has been quiet the longest expire first.

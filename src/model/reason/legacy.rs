@@ -216,6 +216,9 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         }
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
+        | Reason::CanaryStep { .. }
+        | Reason::CanaryFailed { .. }
+        | Reason::CanaryInconclusive { .. }
         | Reason::CleanupFailed { .. }
         | Reason::CleanupStopped { .. }
         | Reason::CleanupTimedOut { .. }

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
+use super::Proxy;
 use super::certificates::{Certificates, Issuer};
 use crate::access_log::AccessLog;
 use crate::auth::authority::{CertificateAuthority, MemberKey};
@@ -21,12 +22,15 @@ use crate::net::{KeepAlive, MemberClient, SharedNet};
 use crate::rpc;
 use crate::rpc::v1::proxies_client::ProxiesClient;
 use crate::rpc::v1::{
-    AccessLogPage, CertificatesRequest, CertifyRequest, HostCertificate, ProxyReport,
+    AccessLogPage, CertificatesRequest, CertifyRequest, HostCertificate, ProxyChecks, ProxyReport,
 };
 use crate::services::Services;
 
 /// Timeout for connecting to a server, and for its answer.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval and timeout of the reports during a check of a deployment.
+const CHECK_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after a stream has ended.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Interval of checks whether a connection is still alive.
@@ -123,6 +127,26 @@ impl ProxyRpcClient {
             }
         }
         Ok(())
+    }
+
+    /// Sends the counts of running checks to all servers. Never returns.
+    pub async fn report_checks(self, proxy: Proxy) {
+        loop {
+            let counts = rpc::pack(&proxy.0.checks.counts().await).unwrap_or_default();
+            let report =
+                ProxyChecks { proxy: proxy.0.config.name.to_string(), counts: counts.into() };
+            let (net, report) = (&self.net, &report);
+            let sending = self.servers().into_iter().map(|server| async move {
+                let sending = async {
+                    let mut client = client(net, &server).await?;
+                    client.report_checks(report.clone()).await.map_err(|status| status.to_string())
+                };
+                if let Ok(Err(why)) = tokio::time::timeout(CHECK_REPORT_TIMEOUT, sending).await {
+                    tracing::debug!(%server, "can't report the counts of checks: {why}");
+                }
+            });
+            tokio::join!(join_all(sending), tokio::time::sleep(CHECK_REPORT_INTERVAL));
+        }
     }
 
     /// Keeps a stream for searches open to every server, once there is an access log. Never returns.

@@ -148,6 +148,7 @@ impl Forwarding<'_> {
             if self.version == Version::HTTP_11 {
                 interim::relay(&mut request, client.last_request.clone());
             }
+            let checked = replica.check.begin();
             let replica_guard = ReplicaGuard::new(permit.clone(), replica.clone());
             let mut answer =
                 std::pin::pin!(self.attempt(request, replica_guard, reuse, upgrade.clone()));
@@ -164,10 +165,12 @@ impl Forwarding<'_> {
                 }
             };
             if let Some(max) = exposed.rules.max_body.filter(|max| received() > *max) {
+                checked.discard();
                 return Err(ForwardError::TooLarge(max));
             }
             let AttemptError { why, fault, unsent } = match answer {
                 Ok(mut response) => {
+                    checked.finish(&response);
                     replica.record_success();
                     replica.statuses.add(response.status().as_u16());
                     backend.counts.record_latency(started.elapsed());
@@ -183,6 +186,11 @@ impl Forwarding<'_> {
                 }
                 Err(error) => error,
             };
+            if fault == FailureCause::Client
+                || (fault == FailureCause::ClosedIdle && unsent.is_some())
+            {
+                checked.discard();
+            }
             match fault {
                 FailureCause::Client => return Err(ForwardError::ClientAborted(why)),
                 FailureCause::ClosedIdle if !std::mem::replace(&mut was_closed, true) => {

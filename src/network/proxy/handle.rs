@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::checks::CheckTable;
 use super::error_log::ErrorLog;
 use super::listeners::ProxyListener;
 use super::rules::RuleState;
@@ -42,6 +43,7 @@ pub(super) struct Shared {
     pub(super) connections_max: usize,
     /// The connections and requests in flight.
     pub(super) tasks: TaskTracker,
+    pub(super) checks: CheckTable,
     pub(super) errors: ErrorLog,
     /// A request waits for the first replica of a service.
     pub(super) held: Notify,
@@ -79,6 +81,7 @@ impl Proxy {
             workers: OnceLock::new(),
             connections: Arc::new(Semaphore::new(connections_max)),
             tasks: TaskTracker::new(),
+            checks: CheckTable::default(),
             errors: ErrorLog::default(),
             held: Notify::new(),
             started: Instant::now(),

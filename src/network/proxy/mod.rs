@@ -12,6 +12,7 @@ mod bodies;
 mod callers;
 mod cert_cache;
 mod certificates;
+mod checks;
 mod client_hello;
 mod cluster;
 mod connector;

@@ -51,6 +51,10 @@ fn reconcile(shared: &Arc<Shared>, backends: &mut Backends, changed: ChangedServ
         }
         for id in jobs {
             let service = known.service(&id.0, &id.1).filter(|service| !service.exposed.is_empty());
+            // Also for a service of other proxies: a check needs a report from each.
+            if let Some(service) = service.filter(|service| service.check_round > 0) {
+                shared.checks.add(&id, service.check_round);
+            }
             if service.is_none() && !backends.contains_key(&id) {
                 continue;
             }
@@ -70,6 +74,7 @@ fn reconcile(shared: &Arc<Shared>, backends: &mut Backends, changed: ChangedServ
         if is_shared {
             set_shared_replicas(&known, backends);
         }
+        shared.checks.sync(&known, backends.values().flatten());
     }
     if is_new {
         let table = Arc::new(RoutingTable::new(backends.values().flatten()));

@@ -14,6 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::time::{Instant, timeout};
 
 use super::bodies::RequestBody;
+use super::checks::CheckRecorder;
 use super::connector::Connector;
 use super::counters::StatusCounters;
 use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
@@ -76,6 +77,7 @@ pub(super) struct Replica {
     /// Requests and connections in flight.
     pub(super) active: AtomicU32,
     pub(super) statuses: StatusCounters,
+    pub(super) check: CheckRecorder,
     /// TCP connections that it has accepted.
     pub(super) accepted: AtomicU64,
     /// Failures since the last success.
@@ -98,6 +100,7 @@ impl Replica {
             address,
             active: AtomicU32::new(0),
             statuses: StatusCounters::default(),
+            check: CheckRecorder::default(),
             accepted: AtomicU64::new(0),
             failures: AtomicU32::new(0),
             ejected_at: AtomicU64::new(0),

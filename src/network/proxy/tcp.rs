@@ -65,8 +65,10 @@ async fn connect(
             .pick(PickContext { from, sticky_alloc: None, failed: &failed, now })
             .ok_or(error)?;
         let guard = ReplicaGuard::new(permit.clone(), replica.clone());
+        let checked = replica.check.begin();
         match connector.connect(replica.address, Some(SILENCE_TIMEOUT), false).await {
             Ok(stream) => {
+                checked.succeed();
                 replica.record_success();
                 replica.accepted.fetch_add(1, Relaxed);
                 return Ok((stream, guard));

@@ -109,6 +109,8 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         };
         replicas.iter_mut().for_each(|replica| replica.canary = runs(replica.alloc));
     }
+    let steps = state.latest_deployment(job).and_then(|latest| latest.running_steps());
+    let check_round = steps.filter(|steps| steps.is_checking()).map_or(0, |steps| steps.round);
     let canary_share = canaries.map_or(0, |(_, share)| u32::from(share));
     let [exposed, restricted] = rpc::pack_exposed(&expose(state, id, job));
     v1::Service {
@@ -119,6 +121,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         not_ready,
         exposed,
         restricted,
+        check_round,
         canary_share,
         ..gone
     }
@@ -145,6 +148,10 @@ fn canaries(state: &State, job: &Job) -> Option<(u64, u16)> {
     let is_new = own.from.is_some_and(|from| !job.runs_alike(from, own.version));
     if !is_new || own.promoted_at.is_some() || own.status == DeploymentStatus::Successful {
         return None;
+    }
+    if let Some(steps) = &own.steps {
+        // After a failure, a canary is only left as an endpoint if its old allocation is not ready.
+        return Some((own.version, if own.active() { steps.share().unwrap_or(0) } else { 1 }));
     }
     let update = &job.spec_of(own.version).update;
     let share = update.traffic.filter(|_| matches!(update.strategy, UpdateStrategy::Canary { .. }));

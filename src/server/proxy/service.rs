@@ -14,6 +14,7 @@ use super::certificates::{HostCertificates, Lists};
 use crate::agents::validate;
 use crate::auth::members::GrpcCaller;
 use crate::auth::signer::Signer;
+use crate::checks::CheckCountStore;
 use crate::consensus::Consensus;
 use crate::limits::{
     ACCESS_LOG_TIMEOUT_MS, PROXIES_MAX, PROXY_REPORT_BYTES_MAX, PROXY_REPORT_MS,
@@ -35,6 +36,7 @@ const MISSED_REPORTS: u64 = 4;
 pub struct ProxyReports {
     latest: Arc<Mutex<BTreeMap<String, (Instant, ProxyStatus)>>>,
     access_logs: AccessLogStreams,
+    pub(crate) checks: CheckCountStore,
 }
 
 impl ProxyReports {
@@ -144,6 +146,22 @@ impl v1::proxies_server::Proxies for ProxyService {
         _request: Request<v1::CertificatesRequest>,
     ) -> Result<Response<Lists>, Status> {
         Ok(Response::new(self.certificates.stream()?))
+    }
+
+    async fn report_checks(
+        &self,
+        request: Request<v1::ProxyChecks>,
+    ) -> Result<Response<v1::ProxyReportReply>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let v1::ProxyChecks { proxy, counts } = request.into_inner();
+        if counts.len() > PROXY_REPORT_BYTES_MAX {
+            return Err(Status::invalid_argument("the report is too long"));
+        }
+        let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
+        let name: NodeName = proxy.parse().map_err(|error| invalid(&error))?;
+        validate::own_node(caller.as_ref(), &name)?;
+        self.reports.checks.put(proxy, rpc::unpack(&counts).map_err(|error| invalid(&error))?);
+        Ok(Response::new(v1::ProxyReportReply {}))
     }
 
     async fn certify(

@@ -8,6 +8,7 @@ mod advance;
 mod attempts;
 mod bounds;
 mod cancel;
+mod check_job;
 mod children;
 mod control;
 mod files;

@@ -89,6 +89,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         .into(),
         super::autoscale::submit("web"),
         super::autoscale::decide("web", 1, 1, 2),
+        super::checks::changes(1, 1)[0].clone(),
         Command::Continue,
         Command::ResizeJob { spec: super::service("web", 2), if_version: 1, marathon: None },
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },

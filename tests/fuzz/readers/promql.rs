@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use orch::model::checks::bool_comparison;
 use orch::series::promql::{Query, QueryData, QueryResult, QuerySteps};
 use orch::series::{QueryBudget, SampleBatch, SampleGroup, SeriesStore, re2};
 use tempfile::TempDir;
@@ -38,6 +39,9 @@ static STORE: LazyLock<(TempDir, SeriesStore)> = LazyLock::new(|| {
 pub fn feed(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     pattern(&text);
+    if let Some(comparison) = bool_comparison(&text) {
+        assert_eq!(bool_comparison(&comparison).as_ref(), Some(&comparison));
+    }
     if !text.contains(REPEAT) {
         return ask(&text);
     }

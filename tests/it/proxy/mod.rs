@@ -6,6 +6,7 @@ mod acme_mock;
 mod autoscale;
 mod bad_clients;
 pub mod certificates;
+mod checks;
 mod load;
 mod protocols;
 mod rules;

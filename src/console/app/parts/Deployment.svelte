@@ -6,15 +6,17 @@
   import { now } from '../lib/now.svelte';
   import { session } from '../lib/session.svelte';
   import { age, jobName, jobPath, localTimes } from '../lib/words';
+  import DeploymentSteps from './DeploymentSteps.svelte';
   import State from './State.svelte';
 
   let { row, named = false }: { row: Schemas['DeploymentRow']; named?: boolean } = $props();
   const active = $derived(row.status === 'running' || row.status === 'paused');
   const verbs = $derived(
     (['promote', 'pause', 'resume', 'abort'] as const).filter((verb) => {
-      if (verb === 'promote') return row.needs_promotion;
+      if (verb === 'promote')
+        return row.needs_promotion || row.reason_code === 'canary_inconclusive';
       if (verb === 'pause') return row.status === 'running';
-      if (verb === 'resume') return row.status === 'paused';
+      if (verb === 'resume') return row.status === 'paused' || row.steps?.needs_resume;
       return row.from !== undefined && row.from !== null && !row.reverts;
     }),
   );
@@ -52,6 +54,7 @@
           .what}{/if}
     </span>
   {/if}
+  <DeploymentSteps {row} />
   {#if row.reason}<p>{localTimes(row.reason)}</p>{/if}
 </div>
 

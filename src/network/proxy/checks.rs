@@ -1,0 +1,175 @@
+//! Counts attempts by version while a deployment's check runs.
+//!
+//! Each attempt counts for the replica that got it, so that a retry hides no failure. Without a check,
+//! a request only reads one flag.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
+
+use http::Response;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::backend::Backend;
+use super::lock;
+use crate::model::checks::{AttemptCounts, ProxyCheckCounts};
+use crate::services::ServiceCatalog;
+
+/// `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
+const GRPC_SERVER_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
+
+type SharedCounts = Arc<Mutex<AttemptCounts>>;
+/// Project, job and round.
+type CheckKey = (String, String, u64);
+
+/// The running checks, with the counts of the old and the new version.
+#[derive(Debug, Default)]
+pub(super) struct CheckTable {
+    running: Mutex<BTreeMap<CheckKey, [SharedCounts; 2]>>,
+    started: Notify,
+}
+
+impl CheckTable {
+    /// Adds a check, unless it is known.
+    pub(super) fn add(&self, (project, job): &(String, String), round: u64) {
+        lock(&self.running).entry((project.clone(), job.clone(), round)).or_default();
+        self.started.notify_one();
+    }
+
+    /// Removes the checks that have ended, and connects the replicas of the others to their counts.
+    pub(super) fn sync<'b>(
+        &self,
+        known: &ServiceCatalog,
+        backends: impl Iterator<Item = &'b Arc<Backend>>,
+    ) {
+        let mut of_alloc = BTreeMap::new();
+        lock(&self.running).retain(|(project, job, round), versions| {
+            let service = known.service(project, job).filter(|one| one.check_round == *round);
+            for replica in service.iter().flat_map(|service| &service.replicas) {
+                let counts = &versions[usize::from(replica.canary)];
+                of_alloc.insert(replica.alloc, Arc::downgrade(counts));
+            }
+            service.is_some()
+        });
+        if of_alloc.is_empty() {
+            return;
+        }
+        // With `share`, the backends of other jobs have these replicas too.
+        for backend in backends {
+            let pool = backend.replicas.load();
+            for replica in pool.all() {
+                if let Some(counts) = of_alloc.get(&replica.alloc) {
+                    replica.check.connect(counts.clone());
+                }
+            }
+        }
+    }
+
+    /// The counts of all checks; waits until there is one.
+    pub(super) async fn counts(&self) -> Vec<ProxyCheckCounts> {
+        loop {
+            let all = self.read();
+            if !all.is_empty() {
+                return all;
+            }
+            self.started.notified().await;
+        }
+    }
+
+    fn read(&self) -> Vec<ProxyCheckCounts> {
+        let running = lock(&self.running);
+        let all = running.iter().map(|((project, job, round), versions)| ProxyCheckCounts {
+            project: project.clone(),
+            job: job.clone(),
+            round: *round,
+            versions: versions.each_ref().map(|counts| lock(counts).clone()),
+        });
+        all.collect()
+    }
+}
+
+/// Where the attempts on a replica are counted.
+#[derive(Debug, Default)]
+pub(super) struct CheckRecorder {
+    is_connected: AtomicBool,
+    counts: Mutex<Weak<Mutex<AttemptCounts>>>,
+}
+
+impl CheckRecorder {
+    fn connect(&self, to: Weak<Mutex<AttemptCounts>>) {
+        let mut counts = lock(&self.counts);
+        *counts = to;
+        self.is_connected.store(true, Relaxed);
+    }
+
+    /// Begins an attempt.
+    pub(super) fn begin(&self) -> AttemptGuard {
+        if !self.is_connected.load(Relaxed) {
+            return AttemptGuard(None);
+        }
+        let weak = lock(&self.counts);
+        let counts = weak.upgrade();
+        self.is_connected.store(counts.is_some(), Relaxed);
+        AttemptGuard(counts.map(|counts| (counts, Instant::now())))
+    }
+}
+
+/// Counts an error when it is dropped, so also when a client stops waiting for a replica that hangs.
+#[derive(Debug)]
+pub(super) struct AttemptGuard(Option<(SharedCounts, Instant)>);
+
+impl AttemptGuard {
+    /// Counts a success.
+    pub(super) fn succeed(mut self) {
+        if let Some((counts, began)) = self.0.take() {
+            lock(&counts).record(u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX));
+        }
+    }
+
+    /// Counts a response by its status.
+    pub(super) fn finish<B>(self, response: &Response<B>) {
+        let is_grpc_error = || {
+            let status = response.headers().get("grpc-status").and_then(|one| one.to_str().ok());
+            status.is_some_and(|status| GRPC_SERVER_ERRORS.contains(&status))
+        };
+        if self.0.is_some() && !response.status().is_server_error() && !is_grpc_error() {
+            self.succeed();
+        }
+    }
+
+    /// Counts nothing: the attempt says nothing about the replica.
+    pub(super) fn discard(mut self) {
+        self.0.take();
+    }
+}
+
+impl Drop for AttemptGuard {
+    fn drop(&mut self) {
+        if let Some((counts, _)) = &self.0 {
+            lock(counts).errors += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempts_are_counted_only_while_a_check_runs() {
+        let (recorder, counts) = (CheckRecorder::default(), SharedCounts::default());
+        let earlier = recorder.begin();
+        recorder.connect(Arc::downgrade(&counts));
+        drop((earlier, recorder.begin()));
+        recorder.begin().discard();
+        for (status, grpc) in [(200_u16, "0"), (404, "5"), (500, "0"), (200, "13")] {
+            let response = Response::builder().status(status).header("grpc-status", grpc);
+            recorder.begin().finish(&response.body(()).unwrap());
+        }
+        let seen = lock(&counts).clone();
+        assert_eq!((seen.errors, seen.total()), (3, 5));
+        drop(counts);
+        assert!(recorder.begin().0.is_none() && !recorder.is_connected.load(Relaxed));
+    }
+}

@@ -1,0 +1,219 @@
+//! Evaluates the criteria of a running check, and combines their results.
+
+use super::CheckInputs;
+use super::statistics::{self, Comparison, Proportion};
+use crate::model::checks::CheckVerdict::{self, Failed, Inconclusive, Passed, Pending};
+use crate::model::checks::{CanaryReport, StepProgress, VersionFigures, percent};
+use crate::model::job::JobKind;
+use crate::model::name::JobId;
+use crate::model::run::{RunId, RunStatus};
+use crate::model::time::Millis;
+use crate::state::checks::StepDecision;
+use crate::state::{Job, JobOutcome, State};
+
+/// How long a check waits for a proxy after its end: longer than a dead proxy is listed.
+const PROXY_GRACE_PERIOD: Millis = Millis::from_secs(30);
+/// A check stores its figures this many times, but not more often than the interval.
+const REPORTS_PER_CHECK: u64 = 30;
+const REPORT_INTERVAL: Millis = Millis::from_secs(3);
+
+/// The result of a criterion, with the explanation in case it stops the deployment.
+type Finding = (CheckVerdict, String);
+
+/// The restarts of the old and the new version so far.
+pub(super) fn restarts(state: &State, job: &Job) -> [u64; 2] {
+    let (id, mut sums) = (job.spec().id(), [0; 2]);
+    for alloc in state.allocs_of(&id) {
+        let count: u64 = alloc.tasks.values().map(|task| u64::from(task.restarts)).sum();
+        sums[usize::from(job.runs_current(alloc.version))] += count;
+    }
+    sums
+}
+
+/// A check that has begun.
+pub(super) struct RunningCheck<'a> {
+    pub(super) state: &'a State,
+    pub(super) job: &'a Job,
+    pub(super) steps: &'a StepProgress,
+    pub(super) inputs: &'a CheckInputs,
+    pub(super) time: Millis,
+    pub(super) elapsed: Millis,
+    /// Whether all canaries are ready.
+    pub(super) is_ready: bool,
+}
+
+impl RunningCheck<'_> {
+    pub(super) fn decide(&self) -> Option<(StepDecision, Option<CanaryReport>)> {
+        let (steps, checks) = (self.steps, &self.steps.spec.checks);
+        let [old, new] = self.figures();
+        let project = &self.job.spec().project;
+        let test = checks.job.clone().map(|name| JobId { project: project.clone(), name });
+        let errors = checks.errors.map(|margin| self.errors(old, new, margin));
+        let latency = checks.latency.map(|growth| self.latency(old, new, growth));
+        let restarts = self.restarts(old.restarts, new.restarts);
+        let query = checks.query.is_some().then(|| self.query());
+        let job = test.as_ref().map(|id| self.job_outcome(id));
+        let verdict = |finding: &Option<Finding>| finding.as_ref().map(|found| found.0);
+        let report = CanaryReport {
+            step: steps.done + 1,
+            elapsed: self.elapsed,
+            old,
+            new,
+            errors: verdict(&errors),
+            latency: verdict(&latency),
+            restarts: restarts.0,
+            query: verdict(&query),
+            job: verdict(&job),
+        };
+        let findings = [errors, latency, Some(restarts), query, job];
+        let first = |wanted: CheckVerdict| {
+            let found = findings.iter().flatten().find(|found| found.0 == wanted);
+            found.map(|found| found.1.as_str())
+        };
+        let decision = match (first(Failed), first(Pending), first(Inconclusive)) {
+            (Some(why), ..) => StepDecision::Fail(format!("{steps} failed: {why}").into()),
+            _ if !self.is_ready => return None,
+            (_, None, Some(why)) => {
+                StepDecision::Pause(format!("{steps} has too little data: {why}").into())
+            }
+            (_, None, None) => StepDecision::Finish(format!("{steps} passed").into()),
+            _ if steps.job_run.is_none() && test.as_ref().is_some_and(|id| !self.is_busy(id)) => {
+                StepDecision::StartJob
+            }
+            _ if self.is_report_due(&report) => StepDecision::Record,
+            _ => return None,
+        };
+        Some((decision, Some(report)))
+    }
+
+    fn is_over(&self) -> bool {
+        self.elapsed >= self.time
+    }
+
+    fn overtime(&self) -> Millis {
+        Millis(self.elapsed.0.saturating_sub(self.time.0))
+    }
+
+    fn is_report_due(&self, report: &CanaryReport) -> bool {
+        let interval = REPORT_INTERVAL.0.max(self.time.max(self.elapsed).0 / REPORTS_PER_CHECK);
+        let last = self.steps.report.as_ref();
+        last.is_none_or(|last| {
+            last.job != report.job || self.elapsed.0 >= last.elapsed.0 + interval
+        })
+    }
+
+    fn figures(&self) -> [VersionFigures; 2] {
+        let restarts = restarts(self.state, self.job);
+        std::array::from_fn(|version| {
+            let counts = &self.inputs.versions[version];
+            VersionFigures {
+                requests: counts.total(),
+                errors: counts.errors,
+                p95_micros: statistics::p95(&counts.times),
+                restarts: restarts[version].saturating_sub(self.steps.restarts_before[version]),
+            }
+        })
+    }
+
+    fn errors(&self, old: VersionFigures, new: VersionFigures, margin: u16) -> Finding {
+        let of =
+            |one: VersionFigures| Proportion { bad: one.errors as f64, all: one.requests as f64 };
+        let found = statistics::errors(of(old), of(new), f64::from(margin) / 1e3, self.is_over());
+        self.measured(found, "error rate", [old.error_rate(), new.error_rate()], margin)
+    }
+
+    fn latency(&self, old: VersionFigures, new: VersionFigures, growth: u16) -> Finding {
+        let [before, after] = self.inputs.versions.each_ref().map(|counts| &counts.times);
+        let found = statistics::latency(before, after, f64::from(growth) / 1e3, self.is_over());
+        self.measured(found, "p95 latency", [old.latency(), new.latency()], growth)
+    }
+
+    /// The result of a criterion that proxies measure.
+    fn measured(&self, found: Comparison, what: &str, values: [String; 2], limit: u16) -> Finding {
+        let verdict = match (found, &self.inputs.missing_proxy) {
+            (Comparison::Worse, _) => Failed,
+            _ if !self.is_over() => Pending,
+            (_, Some(_)) if self.overtime() < PROXY_GRACE_PERIOD => Pending,
+            (_, Some(proxy)) => {
+                let remedy = "upgrade it, or check its connection";
+                return (Inconclusive, format!("proxy {proxy} reports no counts; {remedy}"));
+            }
+            (Comparison::WithinLimit, None) => Passed,
+            (Comparison::Unknown, None) => Inconclusive,
+        };
+        let ([old, new], limit) = (values, percent(limit));
+        let detail = match self.inputs.versions.each_ref().map(|counts| counts.total()) {
+            [_, 0] => "no request has reached the canaries through a proxy".to_owned(),
+            [before, after] => format!(
+                "{what} {new} in {after} requests, against {old} in {before} of the old version \
+                 (limit +{limit})"
+            ),
+        };
+        (verdict, detail)
+    }
+
+    /// Fails if a canary restarts more than twice as often as an old replica.
+    fn restarts(&self, old: u64, new: u64) -> Finding {
+        let canaries = u64::from(self.state.set_size(self.job));
+        let verdict = if new * u64::from(self.job.replicas()) > 2 * old * canaries {
+            Failed
+        } else if self.is_over() {
+            Passed
+        } else {
+            Pending
+        };
+        (verdict, format!("restarts: {new} of the canaries, against {old} of the old version"))
+    }
+
+    fn query(&self) -> Finding {
+        match &self.inputs.query {
+            None => (Pending, String::new()),
+            Some(Err(why)) => (Inconclusive, format!("the query has no result: {why}")),
+            Some(Ok(values)) if values.is_empty() => {
+                (Inconclusive, "the query finds no series".to_owned())
+            }
+            Some(Ok(values)) if values.iter().all(|value| *value > 0.0) => (Passed, String::new()),
+            Some(Ok(_)) => (Failed, "the comparison of the query is false".to_owned()),
+        }
+    }
+
+    /// Whether it is a batch job that is running: that has one execution at a time.
+    fn is_busy(&self, id: &JobId) -> bool {
+        let job = self.state.job(id);
+        job.is_some_and(|job| matches!(job.spec().kind, JobKind::Batch { .. }) && job.active())
+    }
+
+    fn job_outcome(&self, id: &JobId) -> Finding {
+        let has_passed = self.steps.report.as_ref().is_some_and(|last| last.job == Some(Passed));
+        let verdict = match (self.steps.job_run, self.state.job(id)) {
+            // It may have been started again since.
+            _ if has_passed => Passed,
+            (None, _) => Pending,
+            (Some(number), Some(job)) if job.spec().kind == JobKind::Workflow => {
+                let run = RunId { job: id.clone(), number: number as u32 };
+                match self.state.runs().get(&run).map(|run| run.status) {
+                    Some(RunStatus::Succeeded) => Passed,
+                    Some(RunStatus::Failed) => Failed,
+                    Some(RunStatus::Queued | RunStatus::Running) => Pending,
+                    Some(RunStatus::Cancelled) | None => Inconclusive,
+                }
+            }
+            (Some(version), Some(job)) if job.runs_current(version) => match job.outcome {
+                Some(JobOutcome::Complete) => Passed,
+                Some(JobOutcome::Failed) => Failed,
+                None if job.stopped => Inconclusive,
+                None => Pending,
+            },
+            _ => Inconclusive,
+        };
+        let deadline = self.job.spec().update.deadline;
+        match verdict {
+            Pending if self.overtime() >= deadline => {
+                (Inconclusive, format!("job {id} has not ended {deadline} after the check"))
+            }
+            Inconclusive => (verdict, format!("job {id} was stopped or replaced")),
+            Failed => (verdict, format!("job {id} has failed")),
+            Pending | Passed => (verdict, String::new()),
+        }
+    }
+}

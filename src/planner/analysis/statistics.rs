@@ -1,0 +1,178 @@
+//! Compares the error rates and latencies of two versions.
+//!
+//! A version is worse if it is beyond the limit and a likelihood-ratio test rules out chance. A check
+//! is evaluated every second, so that before its end the test is much stricter.
+
+use std::collections::BTreeMap;
+
+/// Standard deviations that rule out chance while a check runs, and at its end.
+const EARLY_Z: f64 = 4.5;
+const FINAL_Z: f64 = 3.0;
+/// Requests that each version needs for a pass.
+const REQUESTS_MIN: f64 = 100.0;
+/// The share of requests above the percentile that is compared.
+const TAIL: f64 = 0.05;
+/// A difference of latencies that is always allowed: an idle canary has colder caches.
+const LATENCY_SLACK_MICROS: f64 = 1000.0;
+
+/// How the new version compares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Comparison {
+    WithinLimit,
+    Worse,
+    Unknown,
+}
+
+/// The bad ones among some requests.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Proportion {
+    pub(super) bad: f64,
+    pub(super) all: f64,
+}
+
+impl Proportion {
+    fn rate(self) -> f64 {
+        self.bad / self.all.max(1.0)
+    }
+
+    fn log_likelihood(self) -> f64 {
+        let term = |count: f64| if count > 0.0 { count * (count / self.all).ln() } else { 0.0 };
+        term(self.bad) + term(self.all - self.bad)
+    }
+}
+
+/// `Worse` if the G-test finds that the rates differ.
+fn worse_if_significant(old: Proportion, new: Proportion, is_final: bool) -> Comparison {
+    let both = Proportion { bad: old.bad + new.bad, all: old.all + new.all };
+    let g = 2.0 * (old.log_likelihood() + new.log_likelihood() - both.log_likelihood());
+    let z = if is_final { FINAL_Z } else { EARLY_Z };
+    if g > z * z { Comparison::Worse } else { Comparison::Unknown }
+}
+
+/// Whether the new error rate is at most `margin` above the old one.
+pub(super) fn errors(old: Proportion, new: Proportion, margin: f64, is_final: bool) -> Comparison {
+    if new.rate() > old.rate() + margin {
+        return worse_if_significant(old, new, is_final);
+    }
+    // A pass needs enough requests to rule out a rate that is clearly too high.
+    let high = (old.rate() + (4.0 * margin).min(margin + 0.1)).min(0.99);
+    let variance = high * (1.0 - high) / new.all + old.rate() * (1.0 - old.rate()) / old.all;
+    if old.all.min(new.all) >= REQUESTS_MIN && high - new.rate() > FINAL_Z * variance.sqrt() {
+        Comparison::WithinLimit
+    } else {
+        Comparison::Unknown
+    }
+}
+
+fn total(times: &BTreeMap<u32, u64>) -> f64 {
+    times.values().map(|count| *count as f64).sum()
+}
+
+/// The 95th percentile of a histogram.
+pub(super) fn p95(times: &BTreeMap<u32, u64>) -> Option<u32> {
+    let mut left = total(times) * TAIL;
+    times.iter().rev().find_map(|(time, count)| {
+        left -= *count as f64;
+        (left < 0.0).then_some(*time)
+    })
+}
+
+/// Whether the new 95th percentile is at most `1 + growth` times the old one.
+pub(super) fn latency(
+    old: &BTreeMap<u32, u64>,
+    new: &BTreeMap<u32, u64>,
+    growth: f64,
+    is_final: bool,
+) -> Comparison {
+    let Some(base) = p95(old).map(f64::from) else { return Comparison::Unknown };
+    let limit = base + (base * growth).max(LATENCY_SLACK_MICROS);
+    let slow = new.iter().filter(|(time, _)| f64::from(**time) > limit);
+    let new = Proportion { bad: slow.map(|(_, count)| *count as f64).sum(), all: total(new) };
+    let old = Proportion { bad: total(old) * TAIL, all: total(old) };
+    let is_enough = old.all.min(new.all) >= REQUESTS_MIN;
+    // The first requests of a canary may be slow.
+    if new.rate() > TAIL && (is_enough || is_final) {
+        worse_if_significant(old, new, is_final)
+    } else if is_enough {
+        Comparison::WithinLimit
+    } else {
+        Comparison::Unknown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A check of 5 minutes at 5 % of the traffic, with `errors: 1%` and `latency: +20%`, evaluated
+    /// every second. Latencies are 10 ms plus an exponential part with a mean of 10 ms.
+    fn check(seed: u64, per_second: u32, error_rates: [f64; 2], slowdown: f64) -> Comparison {
+        let mut state = (seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mut random = || {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 11) as f64 / (1_u64 << 53) as f64
+        };
+        let mut counts = [Proportion::default(); 2];
+        let mut times = [BTreeMap::new(), BTreeMap::new()];
+        let mut found = [Comparison::Unknown; 2];
+        for second in 1..=300 {
+            for request in 0..per_second {
+                let version = usize::from((second * per_second + request).is_multiple_of(20));
+                counts[version].all += 1.0;
+                if random() < error_rates[version] {
+                    counts[version].bad += 1.0;
+                } else {
+                    let millis = 10.0 * (1.0 - (1.0 - random()).ln()) * [1.0, slowdown][version];
+                    *times[version].entry(millis as u32 * 1000).or_insert(0) += 1;
+                }
+            }
+            found = [
+                errors(counts[0], counts[1], 0.01, second == 300),
+                latency(&times[0], &times[1], 0.2, second == 300),
+            ];
+            if found.contains(&Comparison::Worse) {
+                return Comparison::Worse;
+            }
+        }
+        if found[0] == found[1] { found[0] } else { Comparison::Unknown }
+    }
+
+    /// How many of 100 checks pass, and how many fail.
+    fn outcomes(per_second: u32, error_rates: [f64; 2], slowdown: f64) -> [usize; 2] {
+        let all: Vec<_> =
+            (0..100).map(|seed| check(seed, per_second, error_rates, slowdown)).collect();
+        [Comparison::WithinLimit, Comparison::Worse]
+            .map(|wanted| all.iter().filter(|found| **found == wanted).count())
+    }
+
+    const ENOUGH_TRAFFIC: [(u32, f64); 4] = [(30, 0.0), (50, 0.001), (100, 0.01), (200, 0.02)];
+
+    #[test]
+    fn a_version_with_5_percent_errors_fails_99_times_of_100() {
+        for (rate, base) in ENOUGH_TRAFFIC {
+            let [_, failed] = outcomes(rate, [base, 0.05], 1.0);
+            assert!(failed >= 99, "{rate}/s, {base}: {failed}");
+        }
+    }
+
+    #[test]
+    fn an_equal_version_passes_99_times_of_100() {
+        for (rate, base) in ENOUGH_TRAFFIC {
+            let [passed, _] = outcomes(rate, [base, base], 1.0);
+            assert!(passed >= 99, "{rate}/s, {base}: {passed}");
+        }
+    }
+
+    #[test]
+    fn little_traffic_neither_passes_a_bad_version_nor_fails_an_equal_one() {
+        for (rate, base) in [(0, 0.0), (2, 0.01), (10, 0.0), (20, 0.01)] {
+            assert!(outcomes(rate, [base, 0.05], 1.0)[0] <= 1, "{rate}/s, {base}");
+            assert!(outcomes(rate, [base, base], 1.0)[1] <= 1, "{rate}/s, {base}");
+        }
+    }
+
+    #[test]
+    fn a_slower_version_fails() {
+        assert!(outcomes(50, [0.0, 0.0], 1.6)[1] >= 99);
+    }
+}

@@ -1,0 +1,201 @@
+//! Scenarios of canary deployments with steps and checks.
+
+use super::*;
+use crate::analysis::{CheckInputs, decide};
+use crate::jobfile::{self, Format};
+use crate::model::checks::{AttemptCounts, StepProgress};
+use crate::state::format::THIRD;
+
+fn read(text: &str) -> JobSpec {
+    jobfile::read(text, Format::Yaml).unwrap().remove(0)
+}
+
+fn web(version: u32, checks: &str) -> JobSpec {
+    read(&format!(
+        "{{ job: web, image: 'a:{version}', replicas: 3, ports: {{ http: 80 }}, update: {{ canary: 1, \
+         min_healthy: 0s, checks: {{ {checks} }}, steps: [{{ traffic: 5% }}, {{ check: 10m }}, \
+         {{ traffic: 50% }}, {{ pause: manual }}, {{ pause: 1m }}] }} }}"
+    ))
+}
+
+/// 1,000 successes of each version, and these errors of the new one.
+fn measured(errors: u64) -> CheckInputs {
+    let versions = [0, errors].map(|errors| AttemptCounts { errors, times: [(9000, 1000)].into() });
+    CheckInputs { versions, ..CheckInputs::default() }
+}
+
+/// Version 2 at the start of its check.
+fn in_check(checks: &str) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.apply(Command::RaiseFormat { format: THIRD });
+    for version in [1, 2] {
+        cluster.submit(web(version, checks));
+        cluster.settle();
+    }
+    after(&mut cluster, 0, &CheckInputs::default());
+    assert_eq!(cluster.waits("web"), "step 2 of 5 (check 10m)");
+    cluster
+}
+
+/// Lets time pass, and applies all decisions that follow.
+fn after(cluster: &mut Cluster, seconds: u64, inputs: &CheckInputs) {
+    cluster.live_through(Millis::from_secs(seconds));
+    for _ in 0..10 {
+        let change = decide(&cluster.state, cluster.now, &cluster.deployment("web"), inputs);
+        let Some(change) = change else { return };
+        cluster.apply(change.into());
+    }
+    panic!("the decisions don't end");
+}
+
+fn steps(cluster: &Cluster) -> StepProgress {
+    *cluster.deployment("web").steps.unwrap()
+}
+
+fn set_paused(cluster: &mut Cluster, paused: bool) {
+    let deployment = cluster.deployment("web").id;
+    cluster.apply(Command::PauseDeployment { deployment, paused });
+}
+
+/// The versions of the endpoints.
+fn serving(cluster: &Cluster) -> Vec<u64> {
+    let id: JobId = "web".parse().unwrap();
+    let job = cluster.state.job(&id).unwrap();
+    cluster.state.endpoints(&id, job).map(|alloc| alloc.version).collect()
+}
+
+#[track_caller]
+fn assert_stopped(cluster: &Cluster, status: DeploymentStatus, why: &str) {
+    let second = cluster.state.deployment(DeploymentId(2)).unwrap();
+    assert!(second.status == status && second.reason.sentence().contains(why), "{second:?}");
+}
+
+#[test]
+fn a_good_version_takes_every_step_and_a_rollback_none() {
+    let mut cluster = in_check("errors: 1%, latency: +20%");
+    cluster.apply(Command::ScaleJob { job: "web".parse().unwrap(), replicas: 4 });
+    // Longer than the deadline.
+    after(&mut cluster, 590, &measured(0));
+    assert_eq!((steps(&cluster).share(), serving(&cluster)), (Some(50), vec![1, 2, 1, 1, 1]));
+    after(&mut cluster, 10, &measured(0));
+    after(&mut cluster, 3600, &measured(0));
+    assert!(steps(&cluster).awaits_operator() && steps(&cluster).share() == Some(500));
+    set_paused(&mut cluster, false);
+    for seconds in [0, 59, 1] {
+        assert_eq!(cluster.deployment("web").promoted_at, None);
+        after(&mut cluster, seconds, &measured(0));
+    }
+    cluster.settle();
+    assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
+    cluster.apply(Command::RollbackJob { job: "web".parse().unwrap(), to: None });
+    cluster.settle();
+    assert_eq!(serving(&cluster), [4; 4]);
+}
+
+#[test]
+fn errors_against_none_fail_early_and_end_the_traffic_at_once() {
+    let mut cluster = in_check("errors: 1%");
+    after(&mut cluster, 5, &measured(50));
+    assert_stopped(&cluster, DeploymentStatus::Failed, "error rate 4.76%");
+    assert_eq!(serving(&cluster), [1; 3]);
+    cluster.settle();
+    assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
+}
+
+#[test]
+fn an_abort_in_a_pause_ends_the_traffic_also_without_a_revert() {
+    let mut cluster = in_check("errors: 1%");
+    after(&mut cluster, 600, &measured(0));
+    let (deployment, reason) = (DeploymentId(2), "aborted".into());
+    cluster.apply(Command::FailDeployment { deployment, reason, revert: false });
+    after(&mut cluster, 600, &measured(0));
+    assert_eq!(serving(&cluster), [1; 3]);
+}
+
+#[test]
+fn missing_data_pauses_until_a_resume_repeats_the_check() {
+    let older_proxy = CheckInputs { missing_proxy: Some("p1".into()), ..measured(0) };
+    for (inputs, why) in [(CheckInputs::default(), "no request"), (older_proxy, "proxy p1")] {
+        let mut cluster = in_check("errors: 1%");
+        after(&mut cluster, 630, &inputs);
+        after(&mut cluster, 3600, &measured(0));
+        assert_stopped(&cluster, DeploymentStatus::Paused, why);
+        set_paused(&mut cluster, false);
+        after(&mut cluster, 0, &measured(0));
+        assert_eq!((steps(&cluster).done, steps(&cluster).since), (1, Some(cluster.now)));
+    }
+}
+
+#[test]
+fn an_empty_query_result_neither_passes_nor_fails() {
+    for (values, status, why) in [
+        (vec![], DeploymentStatus::Paused, "no series"),
+        (vec![1.0, 0.0], DeploymentStatus::Failed, "is false"),
+    ] {
+        let mut cluster = in_check("query: 'up > 0'");
+        after(&mut cluster, 600, &CheckInputs { query: Some(Ok(values)), ..measured(0) });
+        assert_stopped(&cluster, status, why);
+    }
+}
+
+#[test]
+fn a_decision_that_two_leaders_propose_applies_once() {
+    let mut cluster = in_check("errors: 1%");
+    let end = cluster.now + Millis::from_secs(600);
+    let change = decide(&cluster.state, end, &cluster.deployment("web"), &measured(0)).unwrap();
+    cluster.apply(change.clone().into());
+    cluster.apply(change.into());
+    assert_eq!(steps(&cluster).done, 2);
+}
+
+#[test]
+fn a_newer_version_inherits_neither_steps_nor_traffic() {
+    let mut cluster = in_check("errors: 1%");
+    after(&mut cluster, 600, &measured(0));
+    cluster.submit(web(3, "errors: 1%"));
+    assert_eq!((steps(&cluster).share(), serving(&cluster)), (Some(50), vec![1; 3]));
+    after(&mut cluster, 0, &measured(0));
+    assert_eq!((steps(&cluster).done, serving(&cluster)), (1, vec![1, 3, 1, 1]));
+}
+
+#[test]
+fn a_restart_of_the_canary_fails_the_check() {
+    let mut cluster = in_check("errors: 1%");
+    let canary = cluster.state.allocs().find(|alloc| alloc.version == 2).unwrap().clone();
+    let task = TaskState { restarts: 1, ..canary.tasks.values().next().unwrap().clone() };
+    let reports = vec![AllocReport {
+        id: canary.id,
+        generation: canary.grant.generation,
+        status: canary.status,
+        health: canary.health,
+        ready: true,
+        tasks: [("web".parse().unwrap(), task)].into(),
+        message: String::new(),
+    }];
+    let agent_id = cluster.state.node(&canary.node).unwrap().agent_id;
+    cluster.apply(Command::ReportAllocs { node: canary.node.clone(), agent_id, reports });
+    after(&mut cluster, 1, &measured(0));
+    assert_stopped(&cluster, DeploymentStatus::Failed, "restarts: 1");
+}
+
+#[test]
+fn the_job_of_a_check_has_to_exist_and_to_succeed_in_time() {
+    for (fate, status, why) in [
+        (AllocStatus::Failed, DeploymentStatus::Failed, "job smoke has failed"),
+        (AllocStatus::Running, DeploymentStatus::Paused, "has not ended"),
+    ] {
+        let mut cluster = in_check("errors: 1%");
+        cluster.submit(web(2, "job: smoke"));
+        after(&mut cluster, 0, &measured(0));
+        assert_stopped(&cluster, DeploymentStatus::Paused, "update.checks.job");
+        cluster.submit(read("{ job: smoke, image: a, retries: 0 }"));
+        cluster.apply(Command::StopJob { job: "smoke".parse().unwrap(), purge: false });
+        set_paused(&mut cluster, false);
+        after(&mut cluster, 0, &measured(0));
+        cluster.settle();
+        cluster
+            .step(|one| if one.job.name.as_str() == "web" { AllocStatus::Running } else { fate });
+        after(&mut cluster, 900, &measured(0));
+        assert_stopped(&cluster, status, why);
+    }
+}

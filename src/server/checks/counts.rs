@@ -1,0 +1,79 @@
+//! The latest counts of each proxy for the running checks.
+//!
+//! Proxies send their totals to every server, so that neither a lost report nor a leader change loses
+//! a request.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::limits::PROXIES_MAX;
+use crate::model::checks::ProxyCheckCounts;
+use crate::model::name::JobId;
+use crate::planner::analysis::CheckInputs;
+
+/// Older counts are incomplete.
+const FRESH: Duration = Duration::from_secs(4);
+
+type CountsByProxy = BTreeMap<String, (Instant, Vec<ProxyCheckCounts>)>;
+
+/// Clones share the counts.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CheckCountStore(Arc<Mutex<CountsByProxy>>);
+
+impl CheckCountStore {
+    pub(crate) fn put(&self, proxy: String, counts: Vec<ProxyCheckCounts>) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.remove(&proxy);
+        if all.len() >= PROXIES_MAX {
+            all.retain(|_, (at, _)| at.elapsed() < FRESH);
+        }
+        if all.len() < PROXIES_MAX {
+            all.insert(proxy, (Instant::now(), counts));
+        }
+    }
+
+    /// The sums for a check. `expected` are the proxies that are up.
+    pub(super) fn inputs(&self, id: &JobId, round: u64, mut expected: Vec<String>) -> CheckInputs {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inputs = CheckInputs::default();
+        let is_own = |one: &&ProxyCheckCounts| {
+            one.round == round && one.project == id.project.as_str() && one.job == id.name.as_str()
+        };
+        for (proxy, (at, checks)) in all.iter() {
+            let Some(own) = checks.iter().find(is_own) else { continue };
+            for (sum, counts) in inputs.versions.iter_mut().zip(&own.versions) {
+                sum.merge(counts);
+            }
+            if at.elapsed() < FRESH {
+                expected.retain(|name| name != proxy);
+            }
+        }
+        CheckInputs { missing_proxy: expected.pop(), ..inputs }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::checks::AttemptCounts;
+
+    #[test]
+    fn each_proxy_counts_once_and_only_for_its_round() {
+        let store = CheckCountStore::default();
+        for (proxy, round, errors) in [("a", 7, 1), ("a", 7, 2), ("b", 7, 10), ("c", 6, 100)] {
+            let versions = [0, errors].map(|errors| AttemptCounts { errors, times: [].into() });
+            let (project, job) = ("shop".into(), "web".into());
+            store.put(proxy.into(), vec![ProxyCheckCounts { project, job, round, versions }]);
+        }
+        for (proxy, is_missing) in [("a", false), ("c", true), ("older", true)] {
+            let inputs = store.inputs(&"shop/web".parse().unwrap(), 7, vec![proxy.into()]);
+            assert_eq!(
+                (inputs.versions[1].errors, inputs.missing_proxy.is_some()),
+                (12, is_missing)
+            );
+        }
+    }
+}
