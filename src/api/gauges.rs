@@ -38,6 +38,11 @@ impl GaugeSources {
         let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         metrics.certificate_expiry.reset();
         export_from_state(metrics, state, now);
+        metrics.pool_wanted_nodes.reset();
+        for pool in state.pools().all() {
+            let gauge = metrics.pool_wanted_nodes.with_label_values(&[pool.spec.name.as_str()]);
+            gauge.set(pool.status.wanted() as i64);
+        }
         super::zk::export_gauges(metrics, state, now);
         sources.iter().for_each(|source| source(metrics, state));
         read()

@@ -73,6 +73,7 @@ mod rebalance;
 mod router;
 mod routes;
 mod policies;
+mod pools;
 mod runs;
 mod secrets;
 mod serve;
@@ -126,7 +127,7 @@ const RESOURCES: &[permissions::Resources] = &[
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
     notifications::RESOURCES,
     projects::RESOURCES,
-    &[proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
+    &[pools::ROUTES, proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
     runs::RESOURCES,
     &[
         secrets::ROUTES,

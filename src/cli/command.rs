@@ -17,7 +17,7 @@ use crate::access::{
     variable,
 };
 use crate::cluster::{
-    certificate, dev, node, proxy, rebalance, server, settings, setup, snapshot, start,
+    certificate, dev, node, pool, proxy, rebalance, server, settings, setup, snapshot, start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
 use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, stop};
@@ -115,6 +115,7 @@ pub(super) const OTHERS: &[&str] = &[
     "inspect",
     "issuer",
     "logout",
+    "pool",
     "rebalance",
     "version",
     "whoami",
@@ -166,6 +167,8 @@ enum Command {
     History(history::HistoryArgs),
     /// Manage nodes, the hosts that run tasks: list, drain, remove
     Node(node::NodeArgs),
+    /// Start and stop nodes as work needs them
+    Pool(pool::PoolArgs),
     /// Move replicas for better packing or spread
     Rebalance(rebalance::RebalanceArgs),
     /// Run a server, or manage the cluster's servers
@@ -353,6 +356,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Inspect(args) => inspect::run(args, &context).await,
         Command::History(args) => history::run(args, &context).await,
         Command::Node(args) => node::run(args, &context).await,
+        Command::Pool(args) => pool::run(args, &context).await,
         Command::Rebalance(args) => rebalance::run(args, &context).await,
         Command::Server(args) => match args.verb {
             Some(verb) => server::run(verb, &context).await,

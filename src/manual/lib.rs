@@ -38,6 +38,7 @@ pub const PAGES: &[Page] = pages![
     "backup"
     "volumes"
     "operations"
+    "pools"
     "on-call"
     "builtin-alerts"
     "monitoring"

@@ -49,6 +49,7 @@ mod reservation;
 pub mod resources;
 pub mod role;
 pub mod policy;
+pub mod pool;
 pub mod route_rules;
 pub mod run;
 pub mod schedule;

@@ -123,6 +123,8 @@ names! {
     ReceiverName;
     /// The name of a policy.
     PolicyName;
+    /// The name of a pool of nodes.
+    PoolName;
     /// The name of a role.
     RoleName;
     /// The name of an issuer of identities.

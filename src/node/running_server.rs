@@ -151,6 +151,7 @@ impl Server {
         let supervisor = handle.supervisor().clone();
         supervisor.spawn(KeyLoader(vault.clone()));
         supervisor.spawn(server::Webhooks(vault.clone()));
+        supervisor.spawn(server::pools::PoolController(vault.clone()));
         supervisor.spawn(server::notifications::Notifier(vault.clone()));
         supervisor.spawn(server::notifications::NoLeaderAlarm {
             vault: vault.clone(),

@@ -19,6 +19,7 @@ mod deployments;
 mod drain;
 mod liveness;
 mod pass;
+pub mod pools;
 mod slots;
 mod probation;
 pub mod progress;

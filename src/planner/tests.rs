@@ -27,6 +27,7 @@ mod dependencies;
 mod deployments;
 mod images;
 mod placement;
+mod pools;
 mod property;
 mod sets;
 mod shares;

@@ -30,6 +30,7 @@ pub mod notifications;
 mod outbox;
 mod queries;
 mod policies;
+pub mod pools;
 pub mod proxy;
 mod runs;
 pub mod secrets;

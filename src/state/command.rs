@@ -17,6 +17,7 @@ use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
 use super::notifications::NotificationChange;
 use super::policies::PolicyChange;
+use super::pools::PoolChange;
 use super::projects::ProjectChange;
 use super::roles::RoleChange;
 use super::runs::RunChange;
@@ -356,6 +357,8 @@ pub enum Command {
     ChangeScaling(Box<ScalingChange>),
     /// Decides on the current step of a deployment.
     ChangeStep(Box<StepChange>),
+    /// Changes a pool of nodes.
+    ChangePools(Box<PoolChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -377,6 +380,7 @@ macro_rules! match_command {
             $crate::Command::ChangeStep($change) => $each,
             $crate::Command::ChangeNotifications($change) => $each,
             $crate::Command::ChangeAlerts($change) => $each,
+            $crate::Command::ChangePools($change) => $each,
             $($others)*
         }
     };

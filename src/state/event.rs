@@ -14,6 +14,7 @@ use crate::model::autoscale::ScalingState;
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
+use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
 use crate::model::secret::SecretId;
 use crate::model::time::Timestamp;
@@ -162,6 +163,8 @@ pub enum Event {
     },
     /// An autoscaled service was scaled or pinned, or is held back.
     JobScaled { job: JobId, scaling: Arc<ScalingState> },
+    /// A pool of nodes has changed, or made a decision.
+    PoolChanged { name: String, change: PoolEvent, message: String },
 }
 
 impl Event {
@@ -181,6 +184,7 @@ impl Event {
             | Self::AccessChanged { .. }
             | Self::AlertChanged { .. }
             | Self::PolicyChanged { .. }
+            | Self::PoolChanged { .. }
             | Self::LayerChanged { .. }
             | Self::SecretChanged { .. }
             | Self::Restored
@@ -432,6 +436,7 @@ macro_rules! row_event {
         $crate::Event::AccessChanged { .. }
             | $crate::Event::AlertChanged { .. }
             | $crate::Event::PolicyChanged { .. }
+            | $crate::Event::PoolChanged { .. }
             | $crate::Event::SecretChanged { .. }
     };
 }
@@ -469,6 +474,13 @@ impl Event {
                 name: Some(name.as_str()),
                 version: None,
                 message,
+            },
+            Self::PoolChanged { name, change, message } => RowChange {
+                kind: "pool",
+                change: (*change).into(),
+                name: Some(name.as_str()),
+                message,
+                ..RowChange::default()
             },
             Self::PolicyChanged { project, name, change, message } => RowChange {
                 kind: "policy",

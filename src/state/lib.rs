@@ -48,6 +48,7 @@ mod replies;
 mod restore;
 pub mod roles;
 pub mod policies;
+pub mod pools;
 pub mod runs;
 pub mod secrets;
 pub mod snapshot;
@@ -88,6 +89,7 @@ macro_rules! with_tables {
             backups: crate::backups::BackupTable => Backup,
             notifications: crate::notifications::NotificationTable => Notification,
             alerts: crate::alerts::AlertTable => Alert,
+            pools: crate::pools::PoolTable => Pool,
         }
     };
 }

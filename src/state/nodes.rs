@@ -61,7 +61,9 @@ impl ApplyContext<'_> {
             reason: reason.unwrap_or_default(),
             losses,
             probation_until,
-            eligible: known.as_ref().is_none_or(|node| node.eligible),
+            eligible: known
+                .as_ref()
+                .map_or(!self.state.pools.is_stopping(name), |node| node.eligible),
             drain: known.as_ref().and_then(|node| node.drain.clone()),
             registered_at: known.as_ref().map_or(at, |node| node.registered_at),
             state_since: match &known {

@@ -13,7 +13,7 @@ pub struct EventRow {
     /// When it was applied.
     pub at: Time,
     /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-    /// `access`, `alert`, `anomaly`, `time` or `restored`.
+    /// `access`, `alert`, `anomaly`, `pool`, `time` or `restored`.
     pub kind: String,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,
@@ -65,7 +65,7 @@ pub struct EventRow {
     /// The step of a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
-    /// The path of a variable; the name of a policy, alert rule or rule file.
+    /// The path of a variable; the name of a policy, pool, alert rule or rule file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Details; may be empty.

@@ -43,6 +43,7 @@ pub mod rebalance;
 pub mod role;
 pub mod route;
 pub mod policy;
+pub mod pool;
 pub mod run;
 pub mod secret;
 pub mod server;

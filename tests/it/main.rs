@@ -43,6 +43,7 @@ mod network;
 mod notifications;
 mod partition;
 mod podman;
+mod pools;
 mod projects;
 mod proxy;
 mod registries;

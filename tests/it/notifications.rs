@@ -11,10 +11,10 @@ use crate::support::{Cluster, Http, LONG, LoopbackAddress, Output, Process, wait
 
 /// The paths and bodies of the requests so far.
 #[derive(Clone, Default)]
-struct Webhook(Arc<Mutex<Vec<(String, Value)>>>);
+pub(crate) struct Webhook(Arc<Mutex<Vec<(String, Value)>>>);
 
 impl Webhook {
-    fn start(address: SocketAddr) -> Self {
+    pub(crate) fn start(address: SocketAddr) -> Self {
         let (listener, webhook) = (TcpListener::bind(address).unwrap(), Self::default());
         let own = webhook.clone();
         std::thread::spawn(move || {
@@ -37,7 +37,7 @@ impl Webhook {
         stream.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").ok()
     }
 
-    fn messages(&self, path: &str) -> Vec<Value> {
+    pub(crate) fn messages(&self, path: &str) -> Vec<Value> {
         let all = self.0.lock().unwrap();
         all.iter().filter(|(to, _)| to == path).map(|(_, body)| body.clone()).collect()
     }
@@ -52,12 +52,12 @@ impl Webhook {
     }
 }
 
-fn orch(cluster: &Cluster, line: &str) -> Output {
+pub(crate) fn orch(cluster: &Cluster, line: &str) -> Output {
     cluster.orch(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn wait_for_text(part: &str, text: impl Fn() -> String) {
+pub(crate) fn wait_for_text(part: &str, text: impl Fn() -> String) {
     wait_until(part, LONG, || {
         let text = text();
         if text.contains(part) { Ok(()) } else { Err(text) }

@@ -5,6 +5,7 @@ use crate::api::guard::ProjectScope;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;
+use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
@@ -109,6 +110,7 @@ fn is_failure(event: &Event) -> bool {
         | Event::AlertChanged { change: AlertEvent::Firing, .. }
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
+        | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,
         _ => false,
     }

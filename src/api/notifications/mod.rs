@@ -1,7 +1,7 @@
 //! `/v1/receivers` and `/v1/silences`. Each belongs to a project, or to the whole cluster.
 
 mod receivers;
-mod request;
+pub(crate) mod request;
 mod silences;
 
 pub(crate) const RESOURCES: crate::permissions::Resources = &[receivers::ROUTES, silences::ROUTES];

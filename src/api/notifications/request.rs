@@ -30,7 +30,7 @@ pub(super) fn owner(
     Ok(project)
 }
 
-pub(super) fn duration(field: &str, text: &str, min: Millis) -> Result<Millis, Problem> {
+pub(crate) fn duration(field: &str, text: &str, min: Millis) -> Result<Millis, Problem> {
     let max = Millis(NOTIFICATION_DURATION_MS_MAX);
     match text.parse::<Millis>() {
         Ok(value) if (min..=max).contains(&value) => Ok(value),

@@ -13,16 +13,19 @@ use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
 use crate::model::limits::{
-    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, REQUEST_PART_BYTES,
-    RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
+    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, POOL_NODES_MAX,
+    REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX,
+    ZK_EXPIRED_PER_COMMAND_MAX,
 };
 use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
+use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
 use crate::model::role::RoleBinding;
 use crate::model::time::Timestamp;
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::format::FORMAT;
 use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVersion};
+use crate::state::pools::{PoolChange, PoolDecision};
 use crate::state::roles::RoleChange;
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
 use crate::state::{Command, JobChange, codec, snapshot};
@@ -48,6 +51,20 @@ pub(super) const CASES: &[Case] = &[
         };
         cluster.apply((0..cluster.size(API_TOKENS_MAX)).map(create));
         vec![Command::ChangeAccess(Box::new(AccessChange::Revoke { member }))]
+    }),
+    case("1,000 nodes of a pool that did not join", |cluster| {
+        let spec =
+            PoolSpec::new(parsed("w"), "w".into(), POOL_NODES_MAX, PoolProvider::Job(job("hosts")));
+        cluster.apply([Command::from(PoolChange::Put(spec))]);
+        let if_index = cluster.state.pools().all().next().map_or(0, |pool| pool.index);
+        let mut decision = PoolDecision { if_index, ..PoolDecision::default() };
+        for number in 0..cluster.size(POOL_NODES_MAX) {
+            let (name, request) =
+                (format!("w-{number}"), ProviderRequest { revision: 1, accepted_at: None });
+            decision.status.stopping.insert(parsed(&name), request);
+            decision.events.push((PoolEvent::Overdue, name));
+        }
+        vec![PoolChange::Decide(parsed("w"), decision.into()).into()]
     }),
     case("100 bindings, the last of 20,000", |cluster| {
         let bind = |number: usize| {

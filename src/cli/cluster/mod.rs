@@ -6,6 +6,7 @@ pub(crate) mod drain;
 mod log_targets;
 pub(crate) mod logging;
 pub(crate) mod node;
+pub(crate) mod pool;
 pub(crate) mod proxy;
 pub(crate) mod rebalance;
 pub(crate) mod server;

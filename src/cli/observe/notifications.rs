@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use self::receiver::ReceiverVerb;
-pub(crate) use self::receiver::warnings;
+pub(crate) use self::receiver::{read_credential, warnings};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -68,7 +68,7 @@ pub(crate) struct SilenceArgs {
 }
 
 /// `Display` rounds to two units.
-fn exact(duration: Millis) -> String {
+pub(crate) fn exact(duration: Millis) -> String {
     format!("{}ms", duration.0)
 }
 

@@ -92,6 +92,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
             + &exceptions(args, context).await
             + &crate::cluster::certificate::warnings(context).await
             + &notifications::warnings(context).await
+            + &crate::cluster::pool::warnings(context).await
             + &controller_errors(context).await;
         if !text.is_empty() {
             output.text(&text)?;

@@ -112,6 +112,8 @@ pub struct MetricValues {
     pub disk_available: IntGauge,
     /// Its size.
     pub disk_size: IntGauge,
+    /// The wanted size of each pool.
+    pub pool_wanted_nodes: IntGaugeVec,
     /// When certificates expire, by kind and name.
     pub certificate_expiry: IntGaugeVec,
     /// Failed attempts of each host name that waits for a certificate.
@@ -327,6 +329,11 @@ impl Metrics {
             disk_size: gauge(
                 "orch_server_disk_size_bytes",
                 "Size of the file system with this server's data directory",
+            )?,
+            pool_wanted_nodes: gauges(
+                "orch_pool_wanted_nodes",
+                "Nodes that a pool should have, including booting ones",
+                &["pool"],
             )?,
             certificate_expiry: gauges(
                 "orch_certificate_expiry_timestamp_seconds",

@@ -145,3 +145,12 @@ pub const LOG_SEARCH_ALLOCATIONS_MAX: usize = 2000;
 pub const LOG_PAGE_LINES_MAX: u32 = 5000;
 /// Bytes of log lines that a server sorts for one request.
 pub const LOG_PAGE_BYTES_MAX: usize = 16 << 20;
+
+// --- Pools of nodes ---
+
+/// Pools in a cluster.
+pub const POOLS_MAX: usize = 32;
+/// Nodes that one pool can grow to.
+pub const POOL_NODES_MAX: usize = 1000;
+/// Characters of a pool's name, with which the names of its nodes begin.
+pub const POOL_NAME_CHARS_MAX: usize = 40;

@@ -17,12 +17,14 @@ use crate::consensus::controller::{Controller, ControllerResult, RunContext, Sco
 use crate::consensus::{Consensus, Consistency, ProposeError, ReadError, View};
 use crate::model::access::KeyId;
 use crate::model::certificate::RawBytes;
+use crate::model::pool::PoolProvider;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::server::Server;
 use crate::net::MemberClient;
 use crate::rpc::v1::ExchangedKeys;
 use crate::rpc::v1::secrets_client::SecretsClient;
 use crate::state::notifications::NotificationChange;
+use crate::state::pools::PoolChange;
 use crate::state::secrets::{Resealed, SecretChange};
 use crate::state::{Command, Rejected, RejectedCode};
 
@@ -320,7 +322,7 @@ impl Vault {
         Ok(WriteResult { version: number, changed: true })
     }
 
-    /// Reseals all secrets and receivers with a new key; returns it, and the number of versions.
+    /// Reseals all secrets, receivers and pools with a new key; returns it, and the number of versions.
     /// With `forget`, keys that no server has are dropped.
     ///
     /// # Errors
@@ -354,6 +356,14 @@ impl Vault {
             let Ok(plain) = keyring.open(&id.purpose(), &from.0) else { continue };
             let to = RawBytes(keyring.seal(&id.purpose(), &plain)?);
             let command = Command::from(NotificationChange::Reseal(id, from, to));
+            self.consensus.propose(command.into()).await?;
+        }
+        let pools: Vec<_> = view.state.pools().all().map(|pool| pool.spec.clone()).collect();
+        for pool in pools {
+            let PoolProvider::Webhook { sealed, .. } = pool.provider else { continue };
+            let Ok(plain) = keyring.open(&pool.name.purpose(), &sealed.0) else { continue };
+            let to = RawBytes(keyring.seal(&pool.name.purpose(), &plain)?);
+            let command = Command::from(PoolChange::Reseal(pool.name, sealed, to));
             self.consensus.propose(command.into()).await?;
         }
         Ok((first.unwrap_or_default(), keys.len()))

@@ -102,6 +102,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             step: ZkImportStep::SourceSettings { settings: [].into(), observed: false }.into(),
         },
         super::alerts::changes(1).remove(0),
+        super::pools::changes(1).remove(0),
     ]
 }
 

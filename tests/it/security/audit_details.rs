@@ -62,6 +62,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("POST /v1/certificates", "", json!(host), "hosts=web.example"),
         ("PUT /v1/secrets/{name}", "pw", json!("hush-1"), "project=default secret=pw version=1"),
         ("PUT /v1/receivers/{name}", "ops", json!({ "destination": { "type": "slack", "url": "https://chat.example/hush-url" }, "matchers": { "team": "none" } }), "receiver=ops"),
+        ("PUT /v1/pools/{name}", "spare", json!({ "class": "spare", "max": 1, "webhook": "http://127.0.0.1:1/hush-url" }), "pool=spare"),
         ("POST /v1/silences", "", json!({ "alert": "JobDown", "duration": "2h" }), "alert=JobDown duration=2h"),
         ("PUT /v1/variables/{path}", "a/b?job=web", json!("hush-2"), "job=web project=default variable=a/b"),
         ("POST /v1/jobs", "", json!("job: web\nreplicas: 1\ncommand: sleep 9\nlabels: { marathon.id: /web }\n"), "job=web project=default"),

@@ -66,6 +66,8 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/time",
             "GET /v1/nodes",
             "GET /v1/nodes/{name}",
+            "GET /v1/pools",
+            "GET /v1/pools/{name}",
             "GET /v1/openapi.json",
             "GET /v1/certificates",
             "GET /v1/exceptions",
@@ -182,6 +184,8 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /v1/nodes/{name}/drain",
             "POST /v1/nodes/{name}/eligibility",
             "POST /v1/rebalance",
+            "PUT /v1/pools/{name}",
+            "DELETE /v1/pools/{name}",
         ],
     ),
     (

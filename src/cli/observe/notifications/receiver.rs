@@ -112,7 +112,7 @@ pub(super) struct PutReceiverArgs {
 }
 
 /// No error names the file: it may be the credential, given by mistake.
-fn read_credential(flag: &str, path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_credential(flag: &str, path: &Path) -> Result<String, Failure> {
     let (mut text, max) = (String::new(), RECEIVER_DESTINATION_BYTES_MAX as u64);
     File::open(path)
         .and_then(|file| file.take(max).read_to_string(&mut text))

@@ -11,6 +11,7 @@
   import Bar from '../parts/Bar.svelte';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
+  import Pools from '../parts/Pools.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
 
@@ -77,6 +78,7 @@
           />
         </div>{/each}
     </div>
+    <Pools />
     <Table
       label="Nodes"
       {rows}

@@ -1,0 +1,7 @@
+//! Sizes pools of nodes. `decide` makes the decisions; `trial` answers their questions by running the
+//! scheduler on a copy of the state with more or fewer nodes, so that both have the same rules.
+
+mod decide;
+mod trial;
+
+pub use self::decide::decide;

@@ -1,0 +1,69 @@
+//! Pools of nodes. No response has the URL of a webhook.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The settings of a pool, with either `webhook` or `job`.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutPool {
+    /// All nodes of this class belong to the pool.
+    pub class: String,
+    /// The minimum number of nodes [default: 0].
+    #[serde(default)]
+    pub min: usize,
+    /// The maximum number of nodes.
+    pub max: usize,
+    /// The URL that requests are posted to. It is stored sealed.
+    pub webhook: Option<String>,
+    /// The batch job that gets requests in `ORCH_POOL`: `NAME` or `PROJECT/NAME`.
+    pub job: Option<String>,
+    /// How long work waits before nodes are requested [default: 5s].
+    pub grow_after: Option<String>,
+    /// How long a node is not needed before it is drained [default: 5m].
+    pub shrink_after: Option<String>,
+    /// How long a node may take to join, to stop, or to reconnect [default: 10m].
+    pub boot_timeout: Option<String>,
+    /// After this time a drain is cancelled [default: 10m].
+    pub drain_timeout: Option<String>,
+}
+
+/// A pool.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct PoolRow {
+    /// Its name.
+    pub name: String,
+    /// The class of its nodes.
+    pub class: String,
+    /// `steady`, `growing`, `shrinking` or `paused`.
+    pub state: String,
+    /// The minimum number of nodes.
+    pub min: usize,
+    /// The maximum number of nodes.
+    pub max: usize,
+    /// The number of `nodes` and `booting`.
+    pub wanted: usize,
+    /// The nodes that have joined, without those that are stopping.
+    pub nodes: Vec<String>,
+    /// The nodes that the provider is asked to start.
+    pub booting: Vec<String>,
+    /// The nodes that it is asked to stop.
+    pub stopping: Vec<String>,
+    /// The job that is its provider; absent with a webhook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
+    /// How long work waits before nodes are requested.
+    pub grow_after: String,
+    /// How long a node is not needed before it is drained.
+    pub shrink_after: String,
+    /// How long a node may take to join, to stop, or to reconnect.
+    pub boot_timeout: String,
+    /// After this time a drain is cancelled.
+    pub drain_timeout: String,
+    /// Why it grows, or does not.
+    pub growth: String,
+    /// Why it shrinks, or does not.
+    pub shrinking: String,
+    /// What needs an operator.
+    pub warnings: Vec<String>,
+}
