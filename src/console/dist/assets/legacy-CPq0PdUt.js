@@ -1,0 +1,1 @@
+import{_n as e}from"./index-CFjCsElu.js";e();
