@@ -154,7 +154,7 @@ impl JobSpec {
     pub fn queries(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let scaling = self.autoscale.as_ref().and_then(|policy| policy.query.as_deref());
         let check = self.update.query().map(|expr| ("update.checks.query", expr));
-scaling.map(|expr| ("autoscale.query.expr", expr)).into_iter().chain(check)
+        scaling.map(|expr| ("autoscale.query.expr", expr)).into_iter().chain(check)
     }
 
     /// The same service with a fixed number of replicas.

@@ -14,8 +14,7 @@ use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
 use crate::model::limits::{
     API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, POOL_NODES_MAX,
-    REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX,
-    ZK_EXPIRED_PER_COMMAND_MAX,
+    REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
 };
 use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
 use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
