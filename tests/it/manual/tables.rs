@@ -173,6 +173,7 @@ fn metrics() -> String {
         &metrics.scheduler_pending,
         &metrics.allocations,
         &metrics.nodes,
+        &metrics.pool_wanted_nodes,
         &metrics.zk_sessions,
         &metrics.zk_znodes,
         &metrics.zk_migration_lag,

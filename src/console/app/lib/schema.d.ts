@@ -569,6 +569,31 @@ export interface components {
             signs: boolean;
             trusted_until?: components["schemas"]["Time"] | null;
         };
+        /** @description The last decision about an autoscaled service. */
+        AutoscaleStatus: {
+            /**
+             * @description `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`, `requested`, `pinned`,
+             *     `unpinned` or `stabilizing`.
+             */
+            cause: string;
+            /** @description When it was made. */
+            decided_at: components["schemas"]["Time"];
+            /** @description `max`, `quota`, `unplaced` or `no_measurements`. */
+            held_back_by?: string | null;
+            /**
+             * Format: int32
+             * @description The most replicas.
+             */
+            max: number;
+            /**
+             * Format: int32
+             * @description The fewest replicas.
+             */
+            min: number;
+            pinned_until?: components["schemas"]["Time"] | null;
+            /** @description The number of replicas, why, and what holds it back. */
+            sentence: string;
+        };
         /** @description The holder of a role. */
         BindingRow: {
             /** @description The only project where it counts; absent: the whole cluster. */
@@ -653,6 +678,42 @@ export interface components {
             valid_until?: components["schemas"]["Time"] | null;
             /** @description What needs an operator, each with its remedy. */
             warnings?: string[];
+        };
+        /** @description A row of the comparison. What does not apply is empty. */
+        CheckCriterion: {
+            /** @description What `update.checks` requires. */
+            limit: string;
+            /** @description `requests`, `errors`, `latency`, `restarts`, `query` or `job`. */
+            name: string;
+            /** @description The new version's value. */
+            new: string;
+            /** @description The old version's value. */
+            old: string;
+            /** @description `pending`, `passed`, `failed` or `inconclusive`. */
+            result: string;
+        };
+        /** @description What a check has measured of one version. */
+        CheckFigures: {
+            /**
+             * Format: int64
+             * @description Those that failed, also if a retry succeeded.
+             */
+            errors: number;
+            /**
+             * Format: int32
+             * @description The 95th percentile of the time until a response began, in microseconds.
+             */
+            p95_micros?: number | null;
+            /**
+             * Format: int64
+             * @description Attempts of proxies on its replicas.
+             */
+            requests: number;
+            /**
+             * Format: int64
+             * @description Restarts of its tasks.
+             */
+            restarts: number;
         };
         /** @description The latest result of a check. */
         CheckRow: {
@@ -761,6 +822,22 @@ export interface components {
             /** @description The app or pod, as Marathon's API has it. */
             definition: Record<string, never>;
         };
+        /** @description A comparison of the old and the new version over the same time. */
+        DeploymentCheck: {
+            /** @description The figures as text, with their limits and results. */
+            criteria: components["schemas"]["CheckCriterion"][];
+            /** @description The new version. */
+            new: components["schemas"]["CheckFigures"];
+            /** @description The old version. */
+            old: components["schemas"]["CheckFigures"];
+            /**
+             * Format: int64
+             * @description The time that the figures cover.
+             */
+            seconds: number;
+            /** @description The number of its step, from 1. */
+            step: number;
+        };
         /** @description The progress of a deployment, in replicas. */
         DeploymentProgress: {
             /**
@@ -822,6 +899,7 @@ export interface components {
             started_at: components["schemas"]["Time"];
             /** @description `running`, `paused`, `successful`, `failed` or `superseded`. */
             status: string;
+            steps?: components["schemas"]["DeploymentSteps"] | null;
             /** @description `rolling`, `canary` or `blue-green`. */
             strategy: string;
             /**
@@ -830,6 +908,18 @@ export interface components {
              */
             version: number;
             waits?: components["schemas"]["DeploymentWait"] | null;
+        };
+        /** @description The steps of a canary deployment. */
+        DeploymentSteps: {
+            /** @description All steps, for example `traffic 5%`. */
+            all: string[];
+            check?: components["schemas"]["DeploymentCheck"] | null;
+            /** @description The number of steps that are done. */
+            done: number;
+            /** @description It is at a manual pause before further steps, which a promotion would skip. */
+            needs_resume: boolean;
+            /** @description The canaries' share of the requests, for example `5%`; absent if they have none of their own. */
+            traffic?: string | null;
         };
         /** @description What a deployment is waiting for. */
         DeploymentWait: {
@@ -987,9 +1077,10 @@ export interface components {
             at: components["schemas"]["Time"];
             /**
              * @description Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
-             *     `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
+             *     `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,
+             *     `promoted`, `paused`,
              *     `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
-             *     `status`, `health`, `exited`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
+             *     `status`, `health`, `exited`, `oom`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
              *     `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,
              *     `deleted`. Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
              *     `refused`. Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`,
@@ -997,6 +1088,7 @@ export interface components {
              *     admitted`, `member revoked`, `token created`, `token revoked`, `keys
              *     added`. After a restored snapshot:
              *     `restored`. Cluster time: `set`. Anomalies: `started`, `ended`.
+             *     Jobs with `autoscale` also: `autoscaled`.
              */
             change: string;
             /** @description The deployment ID. */
@@ -1014,14 +1106,14 @@ export interface components {
             job?: string | null;
             /**
              * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-             *     `access`, `alert`, `anomaly`, `time` or `restored`.
+             *     `access`, `alert`, `anomaly`, `pool`, `time` or `restored`.
              */
             kind: string;
             /** @description Details; may be empty. */
             message?: string;
             /** @description The node, also of an allocation. */
             node?: string | null;
-            /** @description The path of a variable; the name of a policy, alert rule or rule file. */
+            /** @description The path of a variable; the name of a policy, pool, alert rule or rule file. */
             path?: string | null;
             /** @description The project of a job, deployment, allocation or variable. */
             project?: string | null;
@@ -1269,7 +1361,7 @@ export interface components {
             allocation: string;
             /**
              * Format: int32
-             * @description Failed exits and starts.
+             * @description Failed exits and starts, and child processes killed for memory.
              */
             failures: number;
             /** @description The first failure. */
@@ -1517,6 +1609,7 @@ export interface components {
             allocations: components["schemas"]["AllocationRow"][];
             /** @description Its ongoing anomalies. */
             anomalies?: components["schemas"]["AnomalyRow"][];
+            autoscale?: components["schemas"]["AutoscaleStatus"] | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /** @description Whether an earlier version was healthy and runs something else. */
             can_roll_back?: boolean;
@@ -2372,6 +2465,7 @@ export interface components {
                 started_at: components["schemas"]["Time"];
                 /** @description `running`, `paused`, `successful`, `failed` or `superseded`. */
                 status: string;
+                steps?: components["schemas"]["DeploymentSteps"] | null;
                 /** @description `rolling`, `canary` or `blue-green`. */
                 strategy: string;
                 /**
@@ -2586,6 +2680,48 @@ export interface components {
                 rules: Record<string, never>[];
                 /** @description The scanner that has to allow each image. */
                 scanner?: Record<string, never> | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_PoolRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description How long a node may take to join, to stop, or to reconnect. */
+                boot_timeout: string;
+                /** @description The nodes that the provider is asked to start. */
+                booting: string[];
+                /** @description The class of its nodes. */
+                class: string;
+                /** @description After this time a drain is cancelled. */
+                drain_timeout: string;
+                /** @description How long work waits before nodes are requested. */
+                grow_after: string;
+                /** @description Why it grows, or does not. */
+                growth: string;
+                /** @description The job that is its provider; absent with a webhook. */
+                job?: string | null;
+                /** @description The maximum number of nodes. */
+                max: number;
+                /** @description The minimum number of nodes. */
+                min: number;
+                /** @description Its name. */
+                name: string;
+                /** @description The nodes that have joined, without those that are stopping. */
+                nodes: string[];
+                /** @description How long a node is not needed before it is drained. */
+                shrink_after: string;
+                /** @description Why it shrinks, or does not. */
+                shrinking: string;
+                /** @description `steady`, `growing`, `shrinking` or `paused`. */
+                state: string;
+                /** @description The nodes that it is asked to stop. */
+                stopping: string[];
+                /** @description The number of `nodes` and `booting`. */
+                wanted: number;
+                /** @description What needs an operator. */
+                warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3347,6 +3483,43 @@ export interface components {
              */
             versions: number;
         };
+        /** @description A pool. */
+        PoolRow: {
+            /** @description How long a node may take to join, to stop, or to reconnect. */
+            boot_timeout: string;
+            /** @description The nodes that the provider is asked to start. */
+            booting: string[];
+            /** @description The class of its nodes. */
+            class: string;
+            /** @description After this time a drain is cancelled. */
+            drain_timeout: string;
+            /** @description How long work waits before nodes are requested. */
+            grow_after: string;
+            /** @description Why it grows, or does not. */
+            growth: string;
+            /** @description The job that is its provider; absent with a webhook. */
+            job?: string | null;
+            /** @description The maximum number of nodes. */
+            max: number;
+            /** @description The minimum number of nodes. */
+            min: number;
+            /** @description Its name. */
+            name: string;
+            /** @description The nodes that have joined, without those that are stopping. */
+            nodes: string[];
+            /** @description How long a node is not needed before it is drained. */
+            shrink_after: string;
+            /** @description Why it shrinks, or does not. */
+            shrinking: string;
+            /** @description `steady`, `growing`, `shrinking` or `paused`. */
+            state: string;
+            /** @description The nodes that it is asked to stop. */
+            stopping: string[];
+            /** @description The number of `nodes` and `booting`. */
+            wanted: number;
+            /** @description What needs an operator. */
+            warnings: string[];
+        };
         /** @description Prices per hour. */
         Prices: {
             /**
@@ -3663,6 +3836,27 @@ export interface components {
             started_at: components["schemas"]["Time"];
             /** @description Its release. */
             version: string;
+        };
+        /** @description The settings of a pool, with either `webhook` or `job`. */
+        PutPool: {
+            /** @description How long a node may take to join, to stop, or to reconnect [default: 10m]. */
+            boot_timeout?: string | null;
+            /** @description All nodes of this class belong to the pool. */
+            class: string;
+            /** @description After this time a drain is cancelled [default: 10m]. */
+            drain_timeout?: string | null;
+            /** @description How long work waits before nodes are requested [default: 5s]. */
+            grow_after?: string | null;
+            /** @description The batch job that gets requests in `ORCH_POOL`: `NAME` or `PROJECT/NAME`. */
+            job?: string | null;
+            /** @description The maximum number of nodes. */
+            max: number;
+            /** @description The minimum number of nodes [default: 0]. */
+            min?: number;
+            /** @description How long a node is not needed before it is drained [default: 5m]. */
+            shrink_after?: string | null;
+            /** @description The URL that requests are posted to. It is stored sealed. */
+            webhook?: string | null;
         };
         /** @description The settings of a receiver. */
         PutReceiver: {
@@ -4177,6 +4371,8 @@ export interface components {
         };
         /** @description Changes the number of replicas of a service. */
         ScaleRequest: {
+            /** @description How long an autoscaled service keeps it, for example `2h` [default: 1h]. */
+            for?: string | null;
             /**
              * Format: int32
              * @description The new number of replicas.
