@@ -65,7 +65,8 @@ export function describe(event: EventRow): string {
 /** The query for the events that charts mark. */
 export const MARKED = {
   kind: 'allocation,job,node',
-  change: 'exited,oom,restarted,created,updated,scaled,reverted,rolled back,configured,state,draining',
+  change:
+    'exited,oom,restarted,created,updated,scaled,reverted,rolled back,configured,state,draining',
 };
 
 export function markOf(event: EventRow): Mark {

@@ -38,7 +38,12 @@
     { title: 'Version', value: (row) => row.version, number: true, wide: true },
     { title: 'CPU', value: (row) => of(row)?.cpu ?? 0, number: true, wide: true },
     { title: 'Memory', value: (row) => of(row)?.memory ?? 0, number: true, wide: true },
-    { title: 'Restarts', value: (row) => row.replica_restarts ?? row.restarts, number: true, wide: true },
+    {
+      title: 'Restarts',
+      value: (row) => row.replica_restarts ?? row.restarts,
+      number: true,
+      wide: true,
+    },
     { title: 'Started', value: (row) => row.started_at ?? '', number: true, wide: true },
     { title: 'Message', wide: true },
     { title: 'Look inside' },
