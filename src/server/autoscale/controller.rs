@@ -68,6 +68,7 @@ impl Autoscaler {
             });
             let (scalers, requests) = round.await?;
             if scalers.is_empty() {
+                context.recovered();
                 return Ok(());
             }
             kept = scalers;
@@ -75,6 +76,8 @@ impl Autoscaler {
                 && let Err(error) = self.consensus.propose_in_term(context.term, &requests).await
             {
                 context.failed(format!("can't commit the scaling of services: {error}"));
+            } else if let Some(error) = series.failure() {
+                context.failed(error);
             } else {
                 context.recovered();
             }

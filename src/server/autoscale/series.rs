@@ -1,18 +1,19 @@
 //! The inputs of autoscaling that come from stored series: queries and forecasts, each within the
 //! job's project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::consensus::Consensus;
 use crate::env::work::WorkQueue;
 use crate::model::autoscale::ScalingSignal;
 use crate::model::job::JobSpec;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, ProjectName};
 use crate::planner::autoscale::ScalingInputs;
 use crate::planner::autoscale::rule::{FORECAST_STEP_MS, FORECAST_STEPS, predicted_replicas};
 use crate::series::analysis::forecast::{Forecast, present};
@@ -22,17 +23,23 @@ use crate::state::State;
 use crate::{MetricsQueryError, MetricsReader, MetricsStore};
 
 const QUERY_INTERVAL: Duration = Duration::from_secs(4);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each of another project.
+const PARALLEL_QUERIES: usize = 4;
 const QUERY_TTL: Duration = Duration::from_secs(30);
 const FORECAST_INTERVAL: Duration = Duration::from_secs(60);
 const FORECAST_TTL: Duration = Duration::from_secs(900);
 /// Steps of the past that one query reads: a day.
 const SLICE_STEPS: i64 = 288;
 
+/// A value, none for an empty result, or why the query failed.
+type QueryOutcome = Result<Option<f64>, String>;
+
 /// The latest result for each job, with its time.
 #[derive(Default)]
 struct LatestResults {
     /// With the expression, which a new version may change.
-    queries: BTreeMap<JobId, (Instant, String, f64)>,
+    queries: BTreeMap<JobId, (Instant, String, QueryOutcome)>,
     predicted: BTreeMap<JobId, (Instant, u32)>,
 }
 
@@ -75,73 +82,122 @@ impl SeriesInputs {
                 && state.job(id).and_then(|job| query_of(job.spec())) == Some(expr.as_str())
         });
         latest.predicted.retain(|_, (at, _)| at.elapsed() < FORECAST_TTL);
-        inputs.queries.extend(latest.queries.iter().map(|(id, one)| (id.clone(), one.2)));
+        for (id, (_, _, outcome)) in &latest.queries {
+            if let Ok(Some(value)) = outcome {
+                inputs.queries.insert(id.clone(), *value);
+            }
+        }
         inputs.predicted.extend(latest.predicted.iter().map(|(id, one)| (id.clone(), one.1)));
     }
 
+    /// The error of the first query that fails, with the number of others.
+    pub(super) fn failure(&self) -> Option<String> {
+        let latest = self.latest();
+        let mut failed =
+            latest.queries.iter().filter_map(|(id, one)| Some((id, one.2.as_ref().err()?)));
+        let (id, error) = failed.next()?;
+        let others = match failed.count() {
+            0 => String::new(),
+            more => format!(" (and {more} more)"),
+        };
+        Some(format!("job {id}{others}: autoscale.query fails: {error}"))
+    }
+
+    /// Each project has its own rounds, so that a slow one does not delay the others.
     pub(super) async fn follow_queries(&self) -> io::Result<()> {
-        let queue = WorkQueue::new(self.consensus.env().offload, 1);
+        let queue = WorkQueue::new(self.consensus.env().offload, PARALLEL_QUERIES);
+        let mut running: BTreeSet<ProjectName> = BTreeSet::new();
+        let mut rounds = FuturesUnordered::new();
         loop {
-            let (this, specs) = (self.clone(), self.specs());
-            if specs.iter().any(|spec| query_of(spec).is_some()) {
-                let round = queue.enter().await.run_async(move |cancellation| async move {
-                    let mut reader = this.history.reader(cancellation.clone());
-                    for spec in specs {
-                        let Some(expr) = query_of(&spec) else { continue };
-                        let (id, steps) = (spec.id(), QuerySteps::once(this.now()));
-                        reader.series.renew_budget(cancellation.clone());
-                        let found = sums(&mut reader, &id, expr, steps).await;
-                        let mut latest = this.latest();
-                        match found.ok().and_then(|mut all| all.pop_last()) {
-                            Some((_, value)) => {
-                                latest.queries.insert(id, (Instant::now(), expr.to_owned(), value))
-                            }
-                            None => latest.queries.remove(&id),
-                        };
-                    }
-                });
-                round.await?;
+            let mut due: BTreeMap<ProjectName, Vec<(JobId, String)>> = BTreeMap::new();
+            for spec in self.specs() {
+                let Some(expr) = query_of(&spec) else { continue };
+                due.entry(spec.project.clone()).or_default().push((spec.id(), expr.to_owned()));
             }
-            sleep(QUERY_INTERVAL).await;
+            for (project, queries) in due {
+                if running.insert(project.clone()) {
+                    rounds.push(self.query_project(&queue, project, queries));
+                }
+            }
+            let next = Instant::now() + QUERY_INTERVAL;
+            while let Ok(Some(ended)) = timeout_at(next, rounds.next()).await {
+                let project: ProjectName = ended?;
+                running.remove(&project);
+            }
+            sleep_until(next).await;
         }
+    }
+
+    async fn query_project(
+        &self,
+        queue: &WorkQueue,
+        project: ProjectName,
+        queries: Vec<(JobId, String)>,
+    ) -> io::Result<ProjectName> {
+        let mut reader = None;
+        for (id, expr) in queries {
+            let steps = QuerySteps::once(self.now());
+            let found = self.evaluate(queue, &mut reader, &id, &expr, steps).await?;
+            let outcome = found.map(|mut all| all.pop_last().map(|(_, value)| value));
+            self.latest().queries.insert(id, (Instant::now(), expr, outcome));
+        }
+        Ok(project)
+    }
+
+    /// Runs [`sums`] with a timeout. `kept` is the reader of the round, which skips the servers that
+    /// did not respond to an earlier query.
+    async fn evaluate(
+        &self,
+        queue: &WorkQueue,
+        kept: &mut Option<MetricsReader>,
+        job: &JobId,
+        expr: &str,
+        steps: QuerySteps,
+    ) -> io::Result<Result<BTreeMap<i64, f64>, String>> {
+        let (history, before) = (self.history.clone(), kept.take());
+        let (job, expr) = (job.clone(), expr.to_owned());
+        let work = queue.enter().await.run_async(move |cancellation| async move {
+            let mut reader = before.unwrap_or_else(|| history.reader(cancellation.clone()));
+            reader.series.renew_budget(cancellation);
+            let found = sums(&mut reader, &job, &expr, steps).await;
+            (reader, found.map_err(|error| error.to_string()))
+        });
+        let Ok(done) = timeout(QUERY_TIMEOUT, work).await else {
+            return Ok(Err(format!("timeout after {QUERY_TIMEOUT:?}; select fewer series")));
+        };
+        let (reader, found) = done?;
+        *kept = Some(reader);
+        Ok(found)
     }
 
     pub(super) async fn follow_forecasts(&self) -> io::Result<()> {
         let queue = WorkQueue::new(self.consensus.env().offload, 1);
         let mut kept: BTreeMap<(JobId, String), SignalHistory> = BTreeMap::new();
         loop {
-            let (this, specs, mut before) = (self.clone(), self.specs(), std::mem::take(&mut kept));
-            if specs.iter().any(|spec| !predictable(spec).is_empty()) {
-                let round = queue.enter().await.run_async(move |cancellation| async move {
-                    let (mut reader, mut after) =
-                        (this.history.reader(cancellation.clone()), BTreeMap::new());
-                    let end = this.now() / FORECAST_STEP_MS * FORECAST_STEP_MS;
-                    for spec in specs {
-                        let (id, mut replicas) = (spec.id(), 0);
-                        for (expr, per_replica) in predictable(&spec) {
-                            let key = (id.clone(), expr);
-                            let mut past = before
-                                .remove(&key)
-                                .filter(|past| past.end <= end)
-                                .unwrap_or_default();
-                            while let Some((steps, last)) = past.next_slice(end) {
-                                reader.series.renew_budget(cancellation.clone());
-                                let Ok(found) = sums(&mut reader, &id, &key.1, steps).await else {
-                                    break;
-                                };
-                                past.append(last, &found);
-                            }
-                            if past.end == end {
-                                replicas = past.predict(per_replica).max(replicas);
-                            }
-                            after.insert(key, past);
-                        }
-                        this.latest().predicted.insert(id, (Instant::now(), replicas));
+            let (mut before, mut reader) = (std::mem::take(&mut kept), None);
+            let end = self.now() / FORECAST_STEP_MS * FORECAST_STEP_MS;
+            for spec in self.specs() {
+                let (id, mut replicas) = (spec.id(), 0_u32);
+                for (expr, per_replica) in predictable(&spec) {
+                    let key = (id.clone(), expr);
+                    let mut past =
+                        before.remove(&key).filter(|past| past.end <= end).unwrap_or_default();
+                    while let Some((steps, last)) = past.next_slice(end) {
+                        let found = self.evaluate(&queue, &mut reader, &id, &key.1, steps).await?;
+                        let Ok(found) = found else { break };
+                        past.append(last, &found);
                     }
-                    after
-                });
-                kept = round.await?;
+                    let fit = queue.enter().await.run(move |_| {
+                        (if past.end == end { past.predict(per_replica) } else { 0 }, past)
+                    });
+                    let (predicted, past) = fit.await?;
+                    replicas = replicas.max(predicted);
+                    kept.insert(key, past);
+                }
+                self.latest().predicted.insert(id, (Instant::now(), replicas));
             }
+            // Releases the memory of the last result.
+            drop(reader);
             sleep(FORECAST_INTERVAL).await;
         }
     }

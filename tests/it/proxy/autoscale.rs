@@ -33,6 +33,11 @@ fn services_follow_their_load_and_a_request_waits_for_the_first_replica() {
     wait_for(&runtime, &client, "http://web.example/", "version 1");
 
     status_shows("queue", "2 replicas, since the query was 15 per replica of a target of 10");
+    cluster.submit(&queue(r#"vector(1) + on() (vector(1) or absent(a{b="c"}))"#));
+    wait_until("the error of the query", LONG, || {
+        let output = cluster.orch(&["status"]).to_string();
+        if output.contains("queue: autoscale.query fails") { Ok(()) } else { Err(output) }
+    });
     status_shows("busy", "2 replicas, since CPU was");
     status_shows("web", "0 replicas, since it was idle");
     cluster.orch(&["scale", "busy=0", "--for", "2h", "--wait"]).ok().says(&["pinned for 2h"]);
