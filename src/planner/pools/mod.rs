@@ -5,3 +5,4 @@ mod decide;
 mod trial;
 
 pub use self::decide::decide;
+pub(crate) use self::trial::fits_new_node;

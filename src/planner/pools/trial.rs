@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::model::allocation::Allocation;
-use crate::model::job::JobKind;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Node, NodeSpec};
 use crate::model::pool::{PoolSpec, PoolStatus};
 use crate::model::resources::Resources;
 use crate::model::time::{Millis, Timestamp};
-use crate::scheduler::{Fleet, PlacementRequest, PreparedNodes};
+use crate::scheduler::{Fleet, PlacementRequest, PreparedNodes, refusal_when_empty};
 use crate::state::{Command, State};
 use crate::{Plan, PlanInputs, PlanScope, Unplaced, plan};
 
@@ -45,6 +45,18 @@ fn expected_node(spec: &PoolSpec, status: &PoolStatus, name: &NodeName) -> NodeS
     node.attributes.insert("hostname".to_owned(), name.to_string());
     node.attributes.remove(NodeSpec::IP);
     NodeSpec { name: name.clone(), address: name.to_string(), ..node }
+}
+
+/// Whether a pool has requested, or may request, a node that could take a replica of a job.
+pub(crate) fn fits_new_node(state: &State, job: &JobSpec) -> bool {
+    job.kind != JobKind::System
+        && state.pools().all().any(|pool| {
+            let mut node = Node::example("n");
+            node.spec = expected_node(&pool.spec, &pool.status, &node.spec.name);
+            !pool.paused
+                && pool.status.members.len() < pool.spec.max
+                && refusal_when_empty(state, job, &node).is_none()
+        })
 }
 
 impl Trial {

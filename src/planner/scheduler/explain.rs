@@ -8,6 +8,7 @@ use crate::model::allocation::Allocation;
 use crate::model::job::{JobSpec, UpdateOrder};
 use crate::model::name::NodeName;
 use crate::model::quota::QuotaUsage;
+use crate::pools::fits_new_node;
 use crate::state::{NodeUse, State};
 
 /// Which nodes can take another replica of a job, and why the others can't.
@@ -17,7 +18,7 @@ pub struct PlacementExplanation {
     pub fits: Vec<NodeName>,
     /// Why the others can't.
     pub refusals: NodeRefusals,
-    /// No node could take it, not even an empty one.
+    /// No node could take it, not even an empty one, or a new one of a pool.
     pub never: bool,
 }
 
@@ -66,7 +67,8 @@ pub fn explain_replica(
     let held = state.projects().held(&id.project);
     let held = stops.map_or(held, |previous| held.minus(QuotaUsage::one(previous.reserved)));
     if let Some(block) = state.placement_block(&id.project, held, spec.reserved()) {
-        let never = state.nodes().all(|node| refusal_when_empty(state, spec, node).is_some());
+        let never = state.nodes().all(|node| refusal_when_empty(state, spec, node).is_some())
+            && !fits_new_node(state, spec);
         let refusals = NodeRefusals::only(NodeRefusal::Project(block));
         return PlacementExplanation { fits: Vec::new(), refusals, never };
     }
@@ -83,6 +85,7 @@ pub fn explain_replica(
             Some(refusal) => explanation.refusals.add(refusal),
         }
     }
+    explanation.never = explanation.never && !fits_new_node(state, spec);
     if explanation.fits.is_empty()
         && let Some(node) = being_freed(state, &request, &replica_spread)
     {

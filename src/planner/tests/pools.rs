@@ -58,6 +58,18 @@ fn a_pool_grows_from_zero_and_counts_booting_nodes() {
 }
 
 #[test]
+fn a_job_for_an_empty_pool_can_fit() {
+    let mut cluster = with_pool(0, &[]);
+    cluster.apply(Command::RegisterNode { spec: Node::example("other").spec });
+    for (class, never) in [("worker", false), ("gpu", true)] {
+        let spec = from_yaml(&format!(
+            "{{ job: a, image: a, placement: {{ require: ['node.class == {class}'] }} }}"
+        ));
+        assert_eq!(crate::scheduler::explain(&cluster.state, &spec).never, never, "{class}");
+    }
+}
+
+#[test]
 fn system_jobs_have_their_share_of_new_nodes_even_if_an_old_one_lacks_it() {
     let mut cluster = with_pool(0, &["a"]);
     cluster.submit(service("web", 16));
