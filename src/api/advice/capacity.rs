@@ -7,7 +7,7 @@ use crate::model::name::ProjectName;
 use crate::model::quota::Measure;
 use crate::model::time::Timestamp;
 use crate::series::GRID_MS;
-use crate::series::analysis::sizing::days_until_full;
+use crate::series::analysis::sizing::{WINDOW_MS, days_until_full};
 use crate::series::names::{RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
 use crate::state::State;
 use crate::view::advice::AdviceRow;
@@ -56,11 +56,18 @@ pub(super) async fn advise(
         let Some((held, max)) = fill(state, project.as_ref(), measure) else { continue };
         let query = format!("sum_over_time({metric}[1h]) / {}", HOUR_MS / GRID_MS);
         let hourly = windows.sum(reader, &query).await?;
+        let mut measured = windows.days(&hourly);
+        // The measurements may have begun late in their first hour.
+        if let Some(parts) = windows.divide_first(&hourly, WINDOW_MS) {
+            let query = format!("sum_over_time({metric}[{}s])", WINDOW_MS / 1000);
+            let values = parts.sum(reader, &query).await?;
+            measured += parts.days(&values) - 1.0 / 24.0;
+        }
         let mut row = AdviceRow {
             kind: kind.to_owned(),
             project: project.as_ref().map(ToString::to_string),
             resource: Some(measure.to_string()),
-            days: windows.days(&hourly),
+            days: measured,
             current: Some(measure.number(held)),
             ..AdviceRow::default()
         };

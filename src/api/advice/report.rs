@@ -62,6 +62,7 @@ pub(super) async fn read_advice(
     let only = only.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
     let scope = listed.of_job(only.as_ref())?;
     let state = context.newest().await?.state;
+    scope.check_exists(&state)?;
     if let Some(name) = &only {
         let id = JobId { project: scope.single()?, name: name.clone() };
         if !is_sized(state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?) {
@@ -130,8 +131,11 @@ pub(super) async fn read_advice(
 
 /// The row in place of advice that would rest on less than `min_days`.
 pub(super) fn too_little_history(row: AdviceRow, min_days: f64) -> AdviceRow {
-    let (has, needs) = (format_days(row.days), format_days(min_days));
-    let message = format!("too little history: {has} measured, {needs} needed");
+    // A window counts from its first sample.
+    let window = WINDOW_MS as f64 / DAY_MS as f64;
+    let bound = if row.days < 1.5 * window { "at most " } else { "" };
+    let (has, needs) = (format_days(row.days.max(window)), format_days(min_days));
+    let message = format!("too little history: {bound}{has} measured, {needs} needed");
     AdviceRow { kind: TOO_LITTLE_HISTORY.to_owned(), message, ..row }
 }
 

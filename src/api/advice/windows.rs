@@ -37,6 +37,12 @@ impl Windows {
         (present(values).count() as i64 * self.step) as f64 / DAY_MS as f64
     }
 
+    /// The first window that has a value, divided into shorter ones.
+    pub(super) fn divide_first(self, values: &[f64], step: i64) -> Option<Self> {
+        let first = values.iter().position(|value| value.is_finite())? as i64;
+        Some(Self { start: self.start + first * self.step, step, count: self.step / step })
+    }
+
     /// Releases the result's budget: callers keep only those of a few jobs at a time.
     pub(super) async fn read(
         self,

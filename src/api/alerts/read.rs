@@ -158,6 +158,7 @@ pub(super) async fn list_alerts(
 ) -> Result<Indexed<Page<AlertRow>>, Problem> {
     let request = page::parse_request::<String>(query.limit, query.cursor.as_deref())?;
     let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
+    scope.check_exists(&view.state)?;
     blocking(&context, move || {
         let mut all = visible(&view.state, &scope);
         all.retain(|key, alert| {
@@ -181,6 +182,7 @@ pub(super) async fn list_alert_rules(
 ) -> Result<Indexed<Page<AlertRuleRow>>, Problem> {
     let request = page::parse_request::<String>(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
+    scope.check_exists(&view.state)?;
     blocking(&context, move || {
         let (rules, mut rows) =
             (RuleRows::new(&view.state, &scope), Vec::<(String, AlertRuleRow)>::new());

@@ -9,6 +9,7 @@ use crate::api::context::only_project;
 use crate::api::error::Problem;
 use crate::api::extract::pairs;
 use crate::model::name::ProjectName;
+use crate::state::State;
 
 /// The projects of a list: that of the parameter `project`, or all that the caller may see.
 ///
@@ -52,6 +53,20 @@ impl ProjectScope {
                 Some(only) if projects.len() == 1 => Ok(only.clone()),
                 _ => Err(project_missing(projects)),
             },
+        }
+    }
+
+    /// Refuses a single project that does not exist, whose empty list would look like good news.
+    pub(crate) fn check_exists(&self, state: &State) -> Result<(), Problem> {
+        match self.single() {
+            Ok(name)
+                if name != ProjectName::default()
+                    && state.projects().get(&name).is_none()
+                    && !state.jobs().any(|(id, _)| id.project == name) =>
+            {
+                Err(Problem::not_found("project", name))
+            }
+            _ => Ok(()),
         }
     }
 

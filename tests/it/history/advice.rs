@@ -99,6 +99,9 @@ fn advice_follows_from_history_and_is_applied_once() {
         "limit 0.2 -> 0.3",
         "orch stop default/old",
     ]);
+    for line in ["advise -p nope", "alert ls -p nope", "alert ls --rules -p nope"] {
+        orch(line).code(3).says(&["there is no project nope"]);
+    }
     let report = orch("advise -p shop -o json").ok().json();
     let rows = report["advice"].as_array().unwrap();
     assert!(rows.iter().all(|row| row["project"] == "shop"), "{report}");
