@@ -86,7 +86,9 @@ fn amount(item: &Item<'_>, unit: &str, max: f64, report: &mut Diagnostics) -> Op
     let text = item.text(report, &format!("a number, for example 50{unit}"))?;
     let number = text.strip_suffix(unit).and_then(|number| number.trim().parse::<f64>().ok());
     let number = number.filter(|number| (0.001..=max).contains(number));
-    if number.is_none() {
+    if !text.ends_with(unit) {
+        item.invalid(report, format!("must end with {unit}, for example 50{unit}"));
+    } else if number.is_none() {
         item.invalid(report, format!("must be 0.001{unit} to {max}{unit}, for example 50{unit}"));
     }
     number.map(|number| (number * 1000.0).round() as u64)

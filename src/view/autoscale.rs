@@ -67,7 +67,14 @@ pub fn sentence(scaling: &ScalingState) -> String {
         }
         ScalingCause::Unpinned => "no longer pinned".to_owned(),
     };
-    let inputs = decision.inputs.iter().map(reading).collect::<Vec<_>>().join(", ");
+    // Requests that a proxy holds are not in the rate yet.
+    let shown = decision.inputs.iter().filter(|input| {
+        !matches!(
+            (decision.cause, input.signal, input.value),
+            (ScalingCause::Requested, ScalingSignal::Requests, Some(0))
+        )
+    });
+    let inputs = shown.map(reading).collect::<Vec<_>>().join(", ");
     let why = match (cause.is_empty(), inputs.is_empty()) {
         (true, true) => String::new(),
         (true, false) => format!(", since {inputs}"),

@@ -158,11 +158,14 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             change: "autoscaled".to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
-            message: format!(
-                "from {} to {}",
-                scaling.decision.from,
-                crate::view::autoscale::sentence(scaling)
-            ),
+            message: {
+                let (from, to) = (scaling.decision.from, crate::view::autoscale::sentence(scaling));
+                if from == scaling.decision.to {
+                    format!("stays at {to}")
+                } else {
+                    format!("from {from} to {to}")
+                }
+            },
             ..bare
         },
         Event::AllocChanged { alloc, job, index, node, change, status, health, message } => {
