@@ -23,7 +23,8 @@ use crate::state::State;
 use crate::{MetricsQueryError, MetricsReader, MetricsStore};
 
 const QUERY_INTERVAL: Duration = Duration::from_secs(4);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the wait for a server that hangs, after which the series of the others count.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(25);
 /// Each of another project.
 const PARALLEL_QUERIES: usize = 4;
 const QUERY_TTL: Duration = Duration::from_secs(30);
