@@ -154,7 +154,9 @@ fn a_host_without_a_certificate_is_recorded_and_counted() {
         let call = all.iter().find(|row| row["kind"] == "call" && row["status"] == 403);
         call.cloned().ok_or_else(|| format!("{all:#?}"))
     });
-    assert_eq!(refused["what"], "/orch.v1.Agents/Attach", "{refused}");
+    // An agent opens both streams at once.
+    let streams = ["/orch.v1.Agents/Attach", "/orch.v1.Endpoints/Follow"];
+    assert!(streams.iter().any(|name| refused["what"] == *name), "{refused}");
     cluster.kill("clear");
 
     // Refusals that repeat quickly are one row.
