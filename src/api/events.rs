@@ -159,10 +159,14 @@ fn since(query: &EventsQuery, headers: &HeaderMap) -> Result<Option<u64>, Proble
     index.map(Some).ok_or_else(|| Problem::bad_request("Last-Event-ID must be an event's index"))
 }
 
+/// All events that have not expired, oldest first.
+pub(crate) fn kept_events(state: &ClusterState) -> Vec<Arc<EventRecord>> {
+    state.events_after(0).or_else(|gone| state.events_after(gone.oldest)).unwrap_or_default()
+}
+
 /// The last event before a time.
 fn last_index_before(state: &ClusterState, since: Timestamp) -> u64 {
-    let events = state.events_after(0).or_else(|gone| state.events_after(gone.oldest));
-    let events = events.unwrap_or_default();
+    let events = kept_events(state);
     let first = events.partition_point(|record| record.at < since);
     events.get(first).map_or(state.last_event(), |record| record.index.saturating_sub(1))
 }

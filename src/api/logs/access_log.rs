@@ -12,12 +12,13 @@ use axum::response::Response;
 use futures::future::join_all;
 use tokio::sync::mpsc;
 
-use super::routes::{LogOptions, RawLogQuery, encode, ndjson_response};
+use super::routes::{LogOptions, encode, ndjson_response};
 use crate::api::context::{Context, project};
 use crate::api::error::Problem;
 use crate::api::extract::{Params, PathParam};
 use crate::api::permissions::{Route, route};
 use crate::api::view::access_log::{AccessLogLine, ReadAccessLog};
+use crate::api::view::logs::AllocationLogs;
 use crate::api::view::time::Time;
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Timestamp;
@@ -47,7 +48,7 @@ pub(crate) async fn job_access_log(
     let ReadAccessLog {
         index, follow, tail, since, until, grep, ignore_case, r#where: fields, ..
     } = query;
-    let raw = RawLogQuery {
+    let raw = AllocationLogs {
         follow,
         tail,
         since,
@@ -55,7 +56,7 @@ pub(crate) async fn job_access_log(
         task: None,
         grep,
         ignore_case,
-        fields,
+        r#where: fields,
         before: None,
         after: None,
     };

@@ -7,6 +7,7 @@ use super::merge::{LogOrigin, ReplicaLogSource};
 use super::selector::LogSelector;
 use crate::api::context::Context;
 use crate::api::error::Problem;
+use crate::api::events::kept_events;
 use crate::api::measurements::reader::report;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
@@ -89,9 +90,8 @@ impl ExpiredAllocation {
 
 /// Allocations that may have been placed and purged between two measurements: only events have them.
 fn brief_allocations(state: &State, since: Timestamp, until: Timestamp) -> Vec<Labels> {
-    let events = state.events_after(0).or_else(|gone| state.events_after(gone.oldest));
     let (mut placed, mut found) = (BTreeMap::new(), Vec::new());
-    for record in events.unwrap_or_default() {
+    for record in kept_events(state) {
         let Event::AllocChanged { alloc, job, index, node, change, .. } = &record.event else {
             continue;
         };

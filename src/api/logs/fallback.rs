@@ -1,5 +1,6 @@
 //! What the servers still know of output that can't be read any more.
 
+use crate::api::events::kept_events;
 use crate::api::view::allocation::LogLine;
 use crate::model::allocation::Allocation;
 use crate::model::log_match::{FieldCondition, line_matches};
@@ -109,9 +110,8 @@ impl LogsUnavailable {
 
 /// Describes a deleted allocation from its events; none if it never existed.
 pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
-    let events = state.events_after(0).or_else(|gone| state.events_after(gone.oldest));
     let mut description = String::new();
-    for record in events.unwrap_or_default().iter().rev() {
+    for record in kept_events(state).iter().rev() {
         let EventRecord { at, event, .. } = &**record;
         let Event::AllocChanged { alloc, job, index, node, change, status, message, .. } = event
         else {

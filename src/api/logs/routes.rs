@@ -73,20 +73,6 @@ pub(super) struct LogOptions {
     ignore_case: bool,
 }
 
-/// The query of all log routes.
-pub(super) struct RawLogQuery {
-    pub(super) follow: bool,
-    pub(super) tail: Option<u32>,
-    pub(super) since: Option<String>,
-    pub(super) until: Option<String>,
-    pub(super) task: Option<String>,
-    pub(super) grep: Option<String>,
-    pub(super) ignore_case: bool,
-    pub(super) fields: Option<String>,
-    pub(super) before: Option<u32>,
-    pub(super) after: Option<u32>,
-}
-
 /// Parses a timestamp parameter.
 fn time(text: Option<String>, name: &str) -> Result<Option<Timestamp>, Problem> {
     let time = text.map(|text| text.parse::<Time>()).transpose();
@@ -96,15 +82,15 @@ fn time(text: Option<String>, name: &str) -> Result<Option<Timestamp>, Problem> 
 
 impl LogOptions {
     /// Like [`LogOptions::new`]; a regular expression is compiled on a thread of its own.
-    pub(super) async fn parse(context: &Context, raw: RawLogQuery) -> Result<Self, Problem> {
+    pub(super) async fn parse(context: &Context, raw: AllocationLogs) -> Result<Self, Problem> {
         match raw.grep.as_ref().map(String::len) {
             Some(bytes) => context.work.parse(bytes, move || Self::new(raw)).await?,
             None => Self::new(raw),
         }
     }
 
-    fn new(raw: RawLogQuery) -> Result<Self, Problem> {
-        let RawLogQuery {
+    fn new(raw: AllocationLogs) -> Result<Self, Problem> {
+        let AllocationLogs {
             follow,
             tail,
             since,
@@ -112,7 +98,7 @@ impl LogOptions {
             task,
             grep,
             ignore_case,
-            fields,
+            r#where: fields,
             before,
             after,
         } = raw;
@@ -282,21 +268,7 @@ pub(crate) async fn allocation_logs(
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<AllocationLogs>,
 ) -> Result<Response, Problem> {
-    let AllocationLogs {
-        follow,
-        tail,
-        since,
-        until,
-        task,
-        grep,
-        ignore_case,
-        r#where: fields,
-        before,
-        after,
-    } = query;
-    let raw =
-        RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields, before, after };
-    let options = LogOptions::parse(&context, raw).await?;
+    let options = LogOptions::parse(&context, query).await?;
     let slot = context.stream_slot()?;
     let view = context.newest().await?;
     let Some(alloc) = view.state.alloc(id) else {
@@ -350,8 +322,18 @@ pub(crate) async fn job_logs(
         LogSelector { index: query.index, version: query.version, all: query.all, since: None };
     let ended_since = time(query.ended_since, "ended_since")?;
     let id = JobId { project: project(query.project.as_deref())?, name };
-    let raw =
-        RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields, before, after };
+    let raw = AllocationLogs {
+        follow,
+        tail,
+        since,
+        until,
+        task,
+        grep,
+        ignore_case,
+        r#where: fields,
+        before,
+        after,
+    };
     let options = LogOptions::parse(&context, raw).await?;
     let since = Some(Timestamp(options.since)).filter(|since| since.0 > 0 && !follow);
     let selector = selector.since(since);

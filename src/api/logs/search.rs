@@ -19,9 +19,7 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::expired::ExpiredAllocation;
 use super::merge::{LogMerger, ReplicaLogSource};
-use super::routes::{
-    FollowTarget, FollowedJobs, LogFeed, LogOptions, RawLogQuery, encode, ndjson_response,
-};
+use super::routes::{FollowTarget, FollowedJobs, LogFeed, LogOptions, encode, ndjson_response};
 use super::scope::LogScope;
 use super::window::{LineLimit, LogWindow};
 use crate::api::context::Context;
@@ -30,7 +28,7 @@ use crate::api::extract::{Params, pairs};
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::view::allocation::LogLine;
-use crate::api::view::logs::SearchLogs;
+use crate::api::view::logs::{AllocationLogs, SearchLogs};
 use crate::limits::{
     API_LOG_SOURCES_MAX, LOG_PAGE_LINES_MAX, LOG_SEARCH_ALLOCATIONS_MAX, LOG_TAIL_LINES_MAX,
 };
@@ -117,7 +115,7 @@ pub(crate) async fn search_logs(
     if nanos.1.is_some_and(|until| until < nanos.0) {
         return Err(Problem::bad_request("since is later than until; swap them"));
     }
-    let raw = RawLogQuery {
+    let raw = AllocationLogs {
         follow,
         tail: None,
         since,
@@ -125,7 +123,7 @@ pub(crate) async fn search_logs(
         task,
         grep,
         ignore_case,
-        fields,
+        r#where: fields,
         before,
         after,
     };
