@@ -210,6 +210,10 @@ async fn page(
     }
     let until = query.until_time.as_deref().map(str::parse::<Time>).transpose();
     let until = until.map_err(|error| Problem::bad_request(format!("?until_time=: {error}")))?;
+    let from = query.since_time.as_deref().and_then(|text| text.parse::<Time>().ok());
+    if from.zip(until).is_some_and(|(from, until)| until.0 < from.0) {
+        return Err(Problem::bad_request("since is later than until; swap them"));
+    }
     let kept_since = view.state.events_kept_since().map(Time);
     let mut page = EventPage { items: Vec::new(), next_since: since, earlier: 0, kept_since };
     let (before, is_last) = (query.before, query.last);

@@ -50,6 +50,7 @@ command:
     assert_eq!(failures.stdout.lines().count(), 2, "{failures}");
     failures.says(&["out of memory: killed at its limit of 16Mi", "exit code 1"]);
     assert_eq!(cluster.orch(&["events", "--until", "1h"]).ok().stdout, "");
+    cluster.orch(&["events", "--since", "1m", "--until", "1h"]).code(4).says(&["swap them"]);
     let http = cluster.http("s1");
     let page = http.get("/v1/events?follow=false&change=exited&last=true&limit=1").ok().value();
     assert_eq!(
