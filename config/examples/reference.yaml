@@ -288,8 +288,12 @@ trigger:                       # what starts runs, beside people; or a list
   splay: 5m                    # up to this much later, always the same for a job [0s]
   missed: one                  # runs for times at which no server was up: one, none, all [one]
   overlap: queue               # if an earlier run has not ended: queue, skip, cancel, allow [queue]
+  pause_after: 5               # failed runs in a row that pause it [never]
   inputs: { tag: latest }      # expressions can read what started it: ${{ trigger.kind }}
 
+concurrency: nightly           # runs of this group take turns; or { group, max } [none]
+outputs:                       # for the step that starts this workflow [none]
+  rows: ${{ steps.load.rows }}
 cleanup_timeout: 10m           # for steps that need ended, after a timeout or a cancel [5m]
 
 steps:                         # a step has every key of a task, and these
@@ -312,6 +316,7 @@ steps:                         # a step has every key of a task, and these
     when: steps.load.rows > 0  # it is skipped if this does not hold [true]
     matrix: { of: [a, b, c] }  # one cell for each combination of values
     max_parallel: 2            # cells at the same time [all]
+    allow_failure: true        # its failure does not fail the run [false]
     concurrency:               # or only the name of the group
       group: database          # in the whole project
       max: 1                   # of its steps at the same time [1]

@@ -139,11 +139,11 @@ const WORKFLOW_SYNONYMS: &[(&str, &str, &str)] = &[
     ("needs", "retries", "retry"),
     ("needs", "depends_on", "needs"),
     ("needs", "trigger_rule", "needs, for example { test: ended }"),
-    ("needs", "continue-on-error", "needs: { STEP: ended } in the steps after it"),
+    ("needs", "continue-on-error", "allow_failure"),
+    ("needs", "continueOn", "allow_failure"),
     ("needs", "shell", "command, for example [bash, -c, SCRIPT], instead of run"),
     ("steps", "retry", "retry in a step, or retries in a batch job"),
     ("steps", "overlap", "overlap under trigger"),
-    ("steps", "concurrency", "concurrency in a step, or overlap under trigger"),
     ("missed", "catchup", "missed"),
 ];
 

@@ -41,6 +41,8 @@ pub(super) const JOB: &[Key] = &[
     key("replicas", "makes it a service: the number of replicas to keep running"),
     key("autoscale", "makes it a service that follows its load: min, max, and targets such as cpu"),
     key("per", "node makes it a system job: one replica on every node that fits"),
+    key("outputs", "workflows: results of a run, for the step that has started it"),
+    key("concurrency", "workflows: runs of this group take turns; a name, or group and max"),
     key("timeout", "batch jobs and workflows: a run that takes longer has failed"),
     key(
         "cleanup_timeout",
@@ -118,6 +120,7 @@ pub(super) const STEP: &[Key] = &[
     key("run", "a script for /bin/sh -e, instead of command"),
     key("matrix", "one cell for each combination of values: { os: [debian, alpine] }"),
     key("max_parallel", "so many cells run at the same time [default: all]"),
+    key("allow_failure", "its failure does not fail the run [default: false]"),
     key("retry", "further attempts after a failure: a number, or attempts, delay, on [default: 0]"),
     key("timeout", "an attempt that takes longer has failed; how long a gate waits [default: 24h]"),
     key(
@@ -165,6 +168,7 @@ pub(super) const TRIGGER: &[Key] = &[
         "the path of a variable that is written: of the job, its project or the cluster",
     ),
     key("webhook", "true: programs start it; orch runs hook JOB prints the address and the secret"),
+    key("pause_after", "pause it after this many failed runs in a row [default: never]"),
     key("inputs", "values for inputs; expressions can read trigger"),
     key(
         "overlap",

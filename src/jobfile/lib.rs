@@ -37,6 +37,7 @@ mod policy;
 mod ports;
 mod reader;
 mod resources;
+mod run_keys;
 mod schedule;
 mod secrets;
 mod step_checks;

@@ -1,9 +1,14 @@
 //! Reads the reservations and limits of a task.
 
+use std::collections::BTreeMap;
+
 use crate::keys;
-use crate::limits::{NODE_GPUS_MAX, TASK_CORES_MAX, TASK_MEMORY_BYTES_MIN, TASK_PIDS_MAX};
+use crate::limits::{NODE_GPUS_MAX, TASK_MEMORY_BYTES_MIN, TASK_PIDS_MAX};
+use crate::model::expression::text::has_expression;
 use crate::model::resources::{ByteSize, ResourceRequest};
+use crate::model::workflow::parse_cores;
 use crate::reader::{Diagnostics, Fields, Item, MisplacedKeys};
+use crate::tree::{Entry, Value as Tree};
 
 /// The maps of a task that have resources.
 struct ResourceSections<'n> {
@@ -148,19 +153,30 @@ fn bytes(item: &Item<'_>, report: &mut Diagnostics) -> Option<u64> {
 
 fn cpu_milli(item: &Item<'_>, report: &mut Diagnostics) -> Option<u64> {
     let text = item.text(report, "cores, for example 0.5 or 500m")?;
-    let milli = match text.strip_suffix('m') {
-        Some(milli) => milli.parse::<f64>().ok(),
-        None => text.parse::<f64>().ok().map(|cores| cores * 1000.0),
+    parse_cores(&text).map_err(|why| item.invalid(report, why)).ok()
+}
+
+/// Takes the expressions out of the `resources` of a step, and leaves the smallest amounts instead.
+pub(super) fn take_expressions(step: &mut [Entry]) -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    let resources = step.iter_mut().find(|entry| entry.key == "resources");
+    let Some(Tree::Map(amounts)) = resources.map(|entry| &mut entry.value.value) else {
+        return found;
     };
-    let milli = milli
-        .map(f64::round)
-        .filter(|milli| (1.0..=f64::from(TASK_CORES_MAX * 1000)).contains(milli));
-    if milli.is_none() {
-        let message = format!(
-            "{text:?} is not valid here; use cores from 0.001 to {TASK_CORES_MAX}, for example 0.5 \
-             or 500m"
-        );
-        item.invalid(report, message);
+    for amount in amounts {
+        let (key, smallest) = match amount.key.as_str() {
+            "cpu" | "cpus" => ("cpu", "0.001".to_owned()),
+            "memory" => ("memory", TASK_MEMORY_BYTES_MIN.to_string()),
+            "disk" => ("disk", "1".to_owned()),
+            "gpu" => ("gpu", "0".to_owned()),
+            _ => continue,
+        };
+        if let Tree::Text(text) = &amount.value.value
+            && has_expression(text)
+        {
+            found.insert(key.to_owned(), text.clone());
+            amount.value.value = Tree::Number(smallest);
+        }
     }
-    milli.map(|milli| milli as u64)
+    found
 }

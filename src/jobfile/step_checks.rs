@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::keys;
 use crate::model::expression::text;
-use crate::model::workflow::{Gate, GateCondition, RequiredOutcome, Step, StepAction, Workflow};
+use crate::model::workflow::{
+    Gate, GateCondition, RequiredOutcome, Step, StepAction, StepFailure, Workflow,
+};
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::tree::{Node, Value as Tree};
 
 /// The problem of an expression where none is possible.
 pub(super) const NOT_FILLED: &str = "has ${{ }}, which is not filled in here; write the value";
 /// The keys of a task that may have expressions; `config` may have any text.
-const KEYS_WITH_EXPRESSIONS: [&str; 9] = [
+const KEYS_WITH_EXPRESSIONS: [&str; 10] = [
     "image",
     "entrypoint",
     "command",
@@ -20,10 +22,12 @@ const KEYS_WITH_EXPRESSIONS: [&str; 9] = [
     "env_file",
     "labels",
     "working_dir",
+    "resources",
     "config",
 ];
 /// The fields of `trigger` that a step can read, with some trigger.
-const TRIGGER_FIELDS: [&str; 6] = ["kind", "at_ms", "job", "run", "version", "path"];
+const TRIGGER_FIELDS: [&str; 8] =
+    ["kind", "time", "date", "at_ms", "job", "run", "version", "path"];
 
 /// Checks that the steps have no dependency cycle, and that expressions only read values that
 /// exist.
@@ -66,6 +70,13 @@ pub(super) fn check(
         {
             wrong("redo", "is no step that this one needs; add it to needs".to_owned());
         }
+        let needs_task = |on: &StepFailure| !matches!(on, StepFailure::Exit | StepFailure::Timeout);
+        if matches!(step.action, StepAction::Job(_)) && step.retry.on.iter().any(needs_task) {
+            wrong(
+                "retry",
+                "on: a step with job only fails by exit or timeout; use those".to_owned(),
+            );
+        }
         for (field, found) in step.expressions() {
             let found = found.map_err(|why| wrong(&field, why.to_string())).unwrap_or_default();
             for one in &found {
@@ -77,7 +88,7 @@ pub(super) fn check(
                             path.join(".")
                         )),
                         ["trigger", ..] if one.tests_presence(&path) => Ok(()),
-                        _ => check_readable(workflow, step, &before, &path),
+                        _ => check_readable(workflow, Some(step), &before, &path),
                     };
                     checked.unwrap_or_else(|why| wrong(&field, why));
                 }
@@ -120,10 +131,11 @@ fn refuse_expressions(node: &Node, path: &str, report: &mut Diagnostics) {
     }
 }
 
-/// Checks that the path that an expression reads exists when the step begins.
-fn check_readable(
+/// Checks that the path that an expression reads exists when the step begins. Without a step, there
+/// is no matrix.
+pub(super) fn check_readable(
     workflow: &Workflow,
-    step: &Step,
+    step: Option<&Step>,
     before: &[bool],
     path: &[&str],
 ) -> Result<(), String> {
@@ -141,7 +153,8 @@ fn check_readable(
             among("input", name, workflow.inputs.keys().map(String::as_str).collect())
         }
         ["matrix", name, ..] => {
-            among("matrix", name, step.matrix.keys().map(String::as_str).collect())
+            let names = step.into_iter().flat_map(|step| step.matrix.keys());
+            among("matrix", name, names.map(String::as_str).collect())
         }
         ["run", name, ..] => among("field", name, vec!["id", "number", "job", "project"]),
         ["trigger", "body", ..] => Err(format!(
@@ -171,7 +184,10 @@ fn check_readable(
                     );
                     known.extend(answers.map(|_| "by"));
                 }
-                StepAction::Job(_) => {}
+                // The workflow that it starts declares them.
+                StepAction::Job(_) => {
+                    known.extend(rest.first().copied().filter(|name| *name != "outputs"))
+                }
             }
             if let ["outputs", output, ..] = rest
                 && !known.contains(&"outputs")

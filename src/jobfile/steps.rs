@@ -86,12 +86,14 @@ pub(super) fn plain(
         when: None,
         matrix: BTreeMap::new(),
         max_parallel: None,
+        allow_failure: false,
         retry: StepRetry { attempts: attempts.unwrap_or(0), ..StepRetry::default() },
         timeout,
         concurrency: None,
         action: StepAction::Task(Box::new(TaskStep {
             spec: context.job(vec![task]).into(),
             run: None,
+            resources: BTreeMap::new(),
             outputs: BTreeMap::new(),
             artifacts: Vec::new(),
             heartbeat: None,
@@ -119,8 +121,12 @@ fn step(
     if gate.is_some() || job.is_some() {
         let kind = "steps that run a task";
         only(&TASK_ONLY, kind, report);
-        only(&["matrix", "max_parallel", "retry", "concurrency", "placement"], kind, report);
+        only(&["concurrency", "placement"], kind, report);
         only(&keys::names(&keys::TASK).collect::<Vec<_>>(), kind, report);
+    }
+    if gate.is_some() {
+        let kind = "steps that run a task or start a job";
+        only(&["matrix", "max_parallel", "retry", "allow_failure"], kind, report);
     } else if fields.get("matrix").is_none() {
         only(&["max_parallel"], "steps with a matrix", report);
     }
@@ -151,6 +157,10 @@ fn step(
         max_parallel: fields
             .get("max_parallel")
             .and_then(|item| item.number_u32(report, 1..=MATRIX_CELLS_MAX as u32)),
+        allow_failure: fields
+            .get("allow_failure")
+            .and_then(|item| item.boolean(report))
+            .unwrap_or(false),
         retry: fields.get("retry").map(|item| retry(&item, report)).unwrap_or_default(),
         timeout: timeout.and_then(|item| item.duration(report, Millis(1)..=LONGEST_WINDOW)),
         concurrency: fields.get("concurrency").and_then(|item| concurrency(&item, report)),
@@ -251,7 +261,7 @@ fn retry(item: &Item<'_>, report: &mut Diagnostics) -> StepRetry {
     retry
 }
 
-fn concurrency(item: &Item<'_>, report: &mut Diagnostics) -> Option<Concurrency> {
+pub(super) fn concurrency(item: &Item<'_>, report: &mut Diagnostics) -> Option<Concurrency> {
     if !matches!(item.node.value, Tree::Map(_)) {
         return Some(Concurrency { group: item.text(report, "the name of a group")?, max: 1 });
     }
@@ -398,6 +408,7 @@ fn run_task(
         let value = Node::new(run.at(), Tree::List(vec![word]));
         entries.push(Entry { key: "command".to_owned(), at: run.at(), value });
     }
+    let resources = crate::resources::take_expressions(&mut entries);
     let node = Node::new(item.at(), Tree::Map(entries));
     let of_task = Item { node: &node, path: item.path.clone() };
     let of_task = of_task.fields(report, "a map")?;
@@ -419,6 +430,7 @@ fn run_task(
     Some(TaskStep {
         spec: spec.into(),
         run: script,
+        resources,
         outputs: fields.get("outputs").map(|item| kinds(&item, report)).unwrap_or_default(),
         artifacts: artifacts::read(fields, report),
         heartbeat: heartbeat

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::job::LONGEST_WINDOW;
 use crate::keys;
-use crate::limits::{RUN_VALUES_MAX, TRIGGERS_MAX};
+use crate::limits::{PAUSE_AFTER_MAX, RUN_VALUES_MAX, TRIGGERS_MAX};
 use crate::model::expression::{Value, text};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobName, ProjectName};
@@ -153,6 +153,7 @@ pub(super) fn read(
     if let Some(item) = fields.get("trigger") {
         workflow.triggers = triggers(&item, &workflow, context, report);
     }
+    crate::run_keys::read(&mut workflow, fields, report);
     workflow.on_failure = fields.get("on_failure").and_then(|item| read_on_failure(&item, report));
     workflow
 }
@@ -326,7 +327,9 @@ fn trigger(
     }
     let overlap =
         fields.get("overlap").and_then(|item| read_enum(&item, &OverlapPolicy::NAMES, report));
-    Some(Trigger { on, inputs, overlap: overlap.unwrap_or_default() })
+    let pause_after =
+        fields.get("pause_after").and_then(|item| item.number_u32(report, 1..=PAUSE_AFTER_MAX));
+    Some(Trigger { on, inputs, overlap: overlap.unwrap_or_default(), pause_after })
 }
 
 /// Checks the expressions of a trigger, which can only read what has happened.

@@ -157,6 +157,10 @@ reasons! {
     // Runs
     /// It waits for an earlier run.
     "earlier_run_active" => EarlierRunActive,
+    /// It waits for other runs of its concurrency group.
+    "group_busy" => GroupBusy { group: Box<str> },
+    /// A trigger is paused by its `pause_after`.
+    "trigger_paused" => TriggerPaused { kind: Box<str>, failures: u32 },
     /// A trigger started no run, since an earlier one has not ended.
     "overlap_skipped" => OverlapSkipped,
     /// A newer run replaces it.

@@ -3,6 +3,7 @@
 //! The time zone database is bundled with the binary, so that all servers use the same.
 
 mod bound;
+mod run_time;
 mod wall_clock;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Serialize};
 
 pub use self::bound::{BoundTime, ScheduleBound};
+pub use self::run_time::RunTime;
 use self::wall_clock::WallClockPattern;
 use super::time::{Millis, Timestamp};
 

@@ -1,8 +1,10 @@
 //! Workflows: steps with dependencies, their triggers, and gates for approvals and signals. `run`
 //! describes one execution.
 
+mod backfill;
 mod fill;
 mod order;
+mod resources;
 mod trigger;
 mod warnings;
 
@@ -11,7 +13,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::backfill::BackfillPlan;
 pub use self::order::StepAncestors;
+pub use self::resources::parse_cores;
 pub use self::trigger::{JobEvent, OverlapPolicy, Trigger, TriggerEvent};
 use super::expression::{Expression, ExpressionError, Value, text};
 use super::job::JobSpec;
@@ -33,6 +37,15 @@ pub struct Workflow {
     pub triggers: Vec<Trigger>,
     /// The steps, in the file's order.
     pub steps: Vec<Step>,
+    /// The results of a run that has succeeded, by name; texts may have expressions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outputs: BTreeMap<String, Value>,
+    /// Runs of the project in the same group share its concurrency limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrency: Option<Concurrency>,
+    /// An expression needs `trigger.time` or `trigger.date`, which runs of format 2 lack.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_time: bool,
     /// Runs that take longer have failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Millis>,
@@ -195,6 +208,9 @@ pub struct Step {
     /// The maximum number of cells that run at the same time; none: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_parallel: Option<u32>,
+    /// Its failure does not fail the run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_failure: bool,
     /// The retry policy.
     #[serde(default)]
     pub retry: StepRetry,
@@ -215,12 +231,20 @@ impl Step {
         self.when.is_some() && matches!(&self.action, StepAction::Gate(gate) if is_approval(gate))
     }
 
+    /// Whether it can start a job more than once, which therefore has to be a workflow.
+    pub fn repeats_job(&self) -> bool {
+        matches!(self.action, StepAction::Job(_))
+            && (!self.matrix.is_empty() || self.retry.attempts > 0)
+    }
+
     /// Whether it has expressions where format 2 fills in none.
     fn has_newer_expressions(&self) -> bool {
         let has_any = |axis: &MatrixAxis| matches!(axis, MatrixAxis::Values(all) if all.iter().any(text::any_expression));
         self.matrix.values().any(has_any)
             || matches!(&self.action, StepAction::Task(task)
-                if task.has_expression_in_dir() || task.artifacts.iter().any(|path| text::has_expression(path)))
+                if !task.resources.is_empty()
+                    || task.has_expression_in_dir()
+                    || task.artifacts.iter().any(|path| text::has_expression(path)))
     }
 
     /// Its expressions, or why they can't be parsed, by field.
@@ -248,6 +272,7 @@ impl Step {
         match &self.action {
             StepAction::Task(task) => {
                 task.run.iter().for_each(|run| add("run", run));
+                task.resources.values().for_each(|amount| add("resources", amount));
                 task.artifacts.iter().for_each(|path| add("artifacts", path));
                 for one in &task.spec.tasks {
                     one.working_dir.iter().for_each(|path| add("working_dir", path));
@@ -408,6 +433,9 @@ pub struct TaskStep {
     /// The script for `/bin/sh -e`, instead of the task's command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
+    /// The keys of `resources` that have expressions; `spec` has their smallest values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub resources: BTreeMap<String, String>,
     /// What it writes to `$ORCH_OUTPUT`, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, ValueKind>,
@@ -535,6 +563,9 @@ impl Workflow {
         let mut needs = self.steps.iter().flat_map(|step| &step.needs);
         self.cleanup_timeout.is_some()
             || self.steps.iter().any(Step::has_newer_expressions)
+            || (self.reads_time || self.concurrency.is_some() || !self.outputs.is_empty())
+            || self.steps.iter().any(|step| step.allow_failure || step.repeats_job())
+            || self.triggers.iter().any(|trigger| trigger.pause_after.is_some())
             || needs.any(|need| need.until == RequiredOutcome::Passed || need.accepts_skip)
             || self.schedules().any(|(.., schedule)| schedule.needs_format_3())
     }

@@ -11,9 +11,10 @@ use crate::limits::MISSED_RUNS_MAX;
 use crate::model::allocation::StopReason;
 use crate::model::name::JobId;
 use crate::model::run::RunId;
-use crate::model::schedule::{MissedRunPolicy, Schedule};
+use crate::model::schedule::{MissedRunPolicy, RunTime, Schedule};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepAction;
+use crate::state::format::THIRD;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Job};
 
@@ -51,10 +52,17 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
         else {
             continue;
         };
+        let sized = |number: u32, cell: u32| {
+            if task.resources.is_empty() {
+                return None;
+            }
+            let run = runs.get(&RunId { job: id.clone(), number })?;
+            run.sized_spec(step, run.cell(step, cell)?)
+        };
         pass.requests.extend(cells.take(CELLS_PER_PASS).map(|(number, cell)| PlacementRequest {
             id,
             version,
-            spec: &task.spec,
+            spec: sized(number, cell).unwrap_or(&task.spec),
             index: number,
             node: None,
             previous: None,
@@ -103,7 +111,12 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
             pass.plan.schedule_replan(next + delay);
         }
         let job = id.clone();
-        let due = RunChange::Due { job, version, trigger, expected, times, next };
+        let due = if schedule.zone.is_utc() || pass.state.format() < THIRD {
+            RunChange::Due { job, version, trigger, expected, times, next }
+        } else {
+            let times = times.into_iter().map(|at| RunTime::in_zone(at, &schedule.zone)).collect();
+            RunChange::DueInZone { job, version, trigger, expected, times, next }
+        };
         pass.plan.commands.push(Command::ChangeRuns(Box::new(due)));
     }
 }

@@ -24,13 +24,15 @@ use crate::model::allocation::Allocation;
 use crate::model::expression::Value;
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
-use crate::model::time::Timestamp;
+use crate::model::schedule::RunTime;
 
 /// Work that follows from a request, and is done after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FollowUp {
     /// A slot in a concurrency group is free.
     FillGroup(ProjectName, String),
+    /// A run that waits in a concurrency group may begin.
+    FillRunGroup(ProjectName, String),
     /// The next run of a job may start.
     NextRun(JobId),
     /// Something happened that may start runs.
@@ -42,7 +44,7 @@ pub(crate) enum FollowUp {
         triggers: Option<Vec<(JobId, u16)>>,
     },
     /// Times of a schedule that have no run yet.
-    Scheduled { job: JobId, version: u64, trigger: u16, times: Vec<Timestamp> },
+    Scheduled { job: JobId, version: u64, trigger: u16, times: Vec<RunTime> },
     /// A job, or one of its runs, has ended, and steps may wait for that.
     Ended(JobId, Option<u32>),
     /// These steps may wait for a job that has ended.
@@ -172,6 +174,7 @@ impl ApplyContext<'_> {
     fn execute_follow_up(&mut self, follow_up: &FollowUp) {
         match follow_up {
             FollowUp::FillGroup(project, group) => self.fill_group(project, group),
+            FollowUp::FillRunGroup(project, group) => self.fill_run_group(project, group),
             FollowUp::NextRun(job) => self.next_run(job),
             FollowUp::Happened { source, details, depth, triggers } => {
                 self.fire(source, details, *depth, triggers.as_deref());

@@ -9,7 +9,7 @@ mod bounds;
 mod checks;
 mod expose;
 mod format_2;
-mod golden;
+pub(crate) mod golden;
 mod marathon;
 mod monitoring;
 mod ownership;

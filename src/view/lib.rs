@@ -16,6 +16,7 @@ pub mod anomaly;
 pub mod autoscale;
 pub mod artifact;
 pub mod audit;
+pub mod backfill;
 pub mod checks;
 pub mod deployment;
 pub mod endpoint;

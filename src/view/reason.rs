@@ -31,6 +31,13 @@ impl Render for Reason {
             Self::CanaryStep { detail }
             | Self::CanaryFailed { detail }
             | Self::CanaryInconclusive { detail } => detail.to_string(),
+            Self::GroupBusy { group } => format!("waits for its turn in the group {group}"),
+            Self::TriggerPaused { kind, failures: 1 } => {
+                format!("its {kind} trigger is paused after a failed run")
+            }
+            Self::TriggerPaused { kind, failures } => {
+                format!("its {kind} trigger is paused after {failures} failed runs in a row")
+            }
             Self::CleanupFailed { step, cancel, cause } => {
                 format!("{}; {step} failed: {}", cancel.sentence(), cause.sentence())
             }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use super::backfill::BackfillStatus;
 use super::time::Time;
 
 /// A run in a list.
@@ -33,9 +34,12 @@ pub struct RunRow {
     /// `message` without the command that lets the run continue, if it ends with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed` or
-    /// `deployed`.
+    /// What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
+    /// `deployed` or `backfill`.
     pub trigger: String,
+    /// The scheduled time that it is for, with the offset of the schedule's zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
     /// The number of its steps.
     pub steps: u32,
     /// The number of steps that have ended.
@@ -59,6 +63,10 @@ pub struct RunStatus {
     /// Its inputs.
     #[schema(value_type = Object)]
     pub inputs: BTreeMap<String, Value>,
+    /// Its outputs, once it has succeeded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = Object)]
+    pub outputs: BTreeMap<String, Value>,
     /// Its steps, in the order of the job file.
     pub tree: Vec<StepRow>,
     /// The hash of its ledger so far.
@@ -272,6 +280,9 @@ pub struct ScheduleRow {
     pub next: Option<Time>,
     /// Whether it is paused, so that it starts no runs.
     pub paused: bool,
+    /// The current or last backfill of the workflow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<BackfillStatus>,
     /// The last run of the workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<RunRow>,

@@ -198,6 +198,13 @@ impl AuditDetails for RunChange {
                 };
                 json!({ "project": of.project, "job": of.job, "run": of.run, "action": action })
             }
+            Self::Backfill { job: id, plan, .. } => {
+                let [from, until] = [plan.times.first(), plan.times.last()]
+                    .map(|one| one.map(|(time, _)| time.to_string()));
+                let inputs = texts(plan.inputs.keys());
+                with(job(id), json!({ "from": from, "until": until, "inputs": inputs }))
+            }
+            Self::DueInZone { .. } => Value::Null,
             Self::Retry { run, from, .. } => with(job(&run.job), json!({ "from": from })),
             Self::Hook { job: id, .. } => job(id),
             Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } => Value::Null,

@@ -14,6 +14,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
+use crate::view::backfill::BackfillStatus;
 use crate::view::reason::Render;
 use crate::view::run::{CellRow, Ledger, LedgerRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use crate::view::time::Time;
@@ -59,6 +60,12 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         _ if run.cleanup_until().is_some() => {
             Message { text: cleanup(now, run), ..Message::of(&run.reason) }
         }
+        Status::Queued => {
+            let mut message = Message::of(&run.reason);
+            let holder = state.runs().group_holder(run);
+            message.text.extend(holder.map(|holder| format!("; now it is that of {holder}")));
+            message
+        }
         Status::Running if run.reason.is_empty() => wait_message(state, now, run),
         _ => Message::of(&run.reason),
     };
@@ -74,6 +81,7 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         reason_code: message.code,
         summary: message.summary,
         trigger: run.trigger.get("kind").map(ToString::to_string).unwrap_or_default(),
+        time: run.trigger.get("at_ms").and(run.trigger.get("time")).map(ToString::to_string),
         steps: run.steps.len() as u32,
         steps_ended: run.steps.iter().filter(|step| step.status.ended()).count() as u32,
         created_at: run.created_at.into(),
@@ -141,7 +149,9 @@ fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cel
                 };
                 format!("waits for its turn {turn}; now it is that of {}", who.join(", "))
             }
-            (_, StepAction::Task(task)) => no_node_reason(state, &task.spec),
+            (_, StepAction::Task(task)) => {
+                no_node_reason(state, run.sized_spec(index, cell).unwrap_or(&task.spec))
+            }
             (_, StepAction::Job(step)) => {
                 let job = step.id(&run.id.job);
                 format!(
@@ -222,6 +232,7 @@ pub(crate) fn status(state: &State, now: Timestamp, run: &Run) -> RunStatus {
     RunStatus {
         row: row(state, now, run),
         inputs: json(&run.inputs),
+        outputs: json(&run.outputs),
         tree: tree.collect(),
         ledger: run.head.to_string(),
     }
@@ -279,6 +290,10 @@ fn step_row(
         None if known.early.is_some() && !known.status.ended() => {
             Message::plain("has its signal already".to_owned())
         }
+        None if step.allow_failure && known.status == StepStatus::Failed => Message {
+            text: format!("{} (allowed to fail)", known.reason.sentence()),
+            ..Message::of(&known.reason)
+        },
         None => Message::of(&known.reason),
     };
     StepRow {
@@ -325,13 +340,40 @@ pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
     Ledger { entries: entries.collect(), hash: run.head.to_string(), server }
 }
 
+/// The current or last backfill of a job.
+pub(crate) fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
+    let known = state.runs().backfill(id)?;
+    let (total, succeeded) = (known.total, known.succeeded);
+    let failed = known.started.saturating_sub(succeeded + known.running.len() as u32);
+    let (verb, word) = match failed {
+        _ if known.active() => ("is", "running"),
+        _ if known.cancelled => ("was", "cancelled"),
+        0 => ("has", "succeeded"),
+        _ => ("has", "failed"),
+    };
+    let mut message = format!("backfill {verb} {word}: {succeeded} of {total} runs succeeded");
+    message.extend((failed > 0).then(|| format!(", {failed} failed")));
+    if known.active() && known.running.is_empty() {
+        message.push_str("; waiting for the end of other runs, or of a pause");
+    }
+    Some(BackfillStatus {
+        number: known.number,
+        state: word.to_owned(),
+        message,
+        total,
+        succeeded,
+        failed,
+        failed_times: known.failed.iter().map(ToString::to_string).collect(),
+    })
+}
+
 /// The schedules of a job.
 pub(crate) fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<ScheduleRow> {
     let of_job = state.runs().workflow_state(id);
     let last = state.runs().of(id).next_back();
     let workflow = job.spec().workflow.iter().filter(|_| job.active());
     let schedules = workflow.flat_map(|workflow| workflow.schedules());
-    let line = |(index, _, schedule): (u16, _, &crate::model::schedule::Schedule)| {
+    let line = |(index, trigger, schedule): (u16, _, &crate::model::schedule::Schedule)| {
         let planned = of_job.and_then(|of_job| of_job.planned.get(&index));
         // Just submitted, it has no plan yet.
         let next = planned.map_or_else(|| schedule.next(now), |planned| planned.next);
@@ -340,7 +382,9 @@ pub(crate) fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) ->
             job: id.name.to_string(),
             schedule: schedule.describe(),
             next: next.map(Into::into),
-            paused: of_job.is_some_and(|of_job| of_job.paused),
+            paused: of_job.is_some_and(|of_job| of_job.paused)
+                || state.trigger_pause(id, trigger).is_some(),
+            backfill: backfill(state, id),
             last: last.map(|run| row(state, now, run)),
         }
     };

@@ -208,6 +208,17 @@ impl SummaryInput<'_> {
             Some(why) => format!("{now}; its last trigger started no run: {}", why.sentence()),
             None => now,
         };
+        let is_latest = last.is_some_and(|run| run.trigger.get("kind") == Some(&"backfill".into()));
+        let now = match run::backfill(self.state, self.id) {
+            Some(one) if is_latest || one.state == "running" => {
+                format!("{now}; its {}", one.message)
+            }
+            _ => now,
+        };
+        if let Some(why) = self.state.first_trigger_pause(self.id) {
+            let (why, id) = (why.sentence(), self.id);
+            return format!("{now}; {why}; a successful run resumes it: orch runs start {id}");
+        }
         let schedules = run::schedules(self.state, self.now, self.id, self.job);
         match schedules.iter().filter_map(|schedule| schedule.next).min() {
             _ if schedules.iter().any(|schedule| schedule.paused) => {

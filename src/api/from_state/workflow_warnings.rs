@@ -29,6 +29,7 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
         found.push("trigger.until has passed, so that the schedule starts no run".to_owned());
     }
     found.extend(of_steps(state, workflow, &find).take(WARNINGS_SHOWN));
+    found.extend(missing_output(workflow, &find));
     found.extend(of_triggers(workflow, &find).take(WARNINGS_SHOWN));
     found.into_iter().map(|text| format!("job {id}: {text}")).collect()
 }
@@ -43,6 +44,9 @@ fn of_steps<'f>(
     workflow.steps.iter().filter_map(move |step| {
         let why = match &step.action {
             StepAction::Job(starts) => match find(&starts.job) {
+                Some(target) if step.repeats_job() && target.workflow.is_none() => {
+                    format!("job: {} is no workflow; remove matrix and retry", starts.job)
+                }
                 Some(target) => check_set(starts, target).err()?,
                 None => format!("job: there is no job {} yet; submit it before a run", starts.job),
             },
@@ -54,6 +58,26 @@ fn of_steps<'f>(
             StepAction::Gate(_) | StepAction::Task(_) => return None,
         };
         Some(format!("{}{why}", workflow.path_of(step)))
+    })
+}
+
+/// The first output that a step reads of a job that does not have it.
+fn missing_output(workflow: &Workflow, find: JobLookup<'_>) -> Option<String> {
+    let missing = |path: &[&str]| {
+        let ["steps", name, output, ..] = *path else { return None };
+        let StepAction::Job(starts) = &workflow.step(name)?.1.action else { return None };
+        let target = find(&starts.job)?.workflow.as_ref();
+        let exists =
+            output == "status" || target.is_some_and(|one| one.outputs.contains_key(output));
+        (!exists).then(|| format!("reads {output} of {}, which has no such output", starts.job))
+    };
+    workflow.steps.iter().find_map(|step| {
+        step.expressions().into_iter().find_map(|(field, found)| {
+            let found = found.ok()?;
+            let why =
+                found.iter().flat_map(|one| one.references()).find_map(|path| missing(&path))?;
+            Some(format!("{}{field} {why}", workflow.path_of(step)))
+        })
     })
 }
 

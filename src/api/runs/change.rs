@@ -65,7 +65,7 @@ pub(super) async fn start(
 }
 
 /// The permission to start and control runs, for the workflow in the body.
-const CONTROL: Permission = Permission::new(access::Verb::Control, access::Kind::Job);
+pub(super) const CONTROL: Permission = Permission::new(access::Verb::Control, access::Kind::Job);
 
 /// Starts a run of a workflow. Its inputs are checked first.
 #[utoipa::path(

@@ -21,10 +21,12 @@ use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
 use crate::model::expression::{MeteredScope, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::reason::Reason;
+use crate::model::schedule::RunTime;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::Trigger;
 use crate::state::Command;
-use crate::state::runs::{HookSecret, RunChange};
+use crate::state::format::THIRD;
+use crate::state::runs::{HookSecret, RunChange, add_time};
 use crate::view::reason::Render;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -140,9 +142,12 @@ pub(crate) async fn call_hook(
             format!("{id} has no webhook among its triggers; add trigger: {{ webhook: true }}");
         return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
     };
-    let inputs = context.work.parse(body.len(), move || inputs(&trigger, &body)).await??;
-    // The body may be large, and is not needed any more.
-    let trigger_values = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
+    let mut trigger_values = BTreeMap::from([("kind".to_owned(), Value::from("webhook"))]);
+    if view.state.format() >= THIRD {
+        add_time(&mut trigger_values, RunTime::utc(context.clock.now()));
+    }
+    let details = trigger_values.clone();
+    let inputs = context.work.parse(body.len(), move || inputs(&trigger, details, &body)).await??;
     let skipped =
         || RunSkipped { state: "skipped".to_owned(), message: Reason::OverlapSkipped.sentence() };
     Ok(match start(&context, key, id, inputs, trigger_values, "webhook".to_owned()).await? {
@@ -152,15 +157,18 @@ pub(crate) async fn call_hook(
 }
 
 /// The inputs that a trigger makes of a body.
-fn inputs(trigger: &Trigger, body: &[u8]) -> Result<BTreeMap<String, Value>, Problem> {
+fn inputs(
+    trigger: &Trigger,
+    mut trigger_values: BTreeMap<String, Value>,
+    body: &[u8],
+) -> Result<BTreeMap<String, Value>, Problem> {
     let body: Value = if body.is_empty() {
         Value::Null
     } else {
         serde_json::from_slice(body)
             .map_err(|error| Problem::bad_request(format!("the body is not valid JSON: {error}")))?
     };
-    let trigger_values =
-        BTreeMap::from([("kind".to_owned(), "webhook".into()), ("body".to_owned(), body)]);
+    trigger_values.insert("body".to_owned(), body);
     let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(trigger_values))]);
     let meter = WorkMeter::new(CHECK_WORK_MS * MILLISECOND);
     let scope = MeteredScope(&scope, &meter);

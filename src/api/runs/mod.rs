@@ -1,9 +1,10 @@
 //! `/v1/runs` and `/v1/schedules`: runs of workflows, what they wait for, and when the next ones start.
 
 pub(super) mod artifacts;
+pub(super) mod backfill;
 pub(super) mod change;
 pub(super) mod hook;
 pub(super) mod read;
 
 pub(crate) const RESOURCES: crate::permissions::Resources =
-    &[artifacts::ROUTES, change::ROUTES, hook::ROUTES, read::ROUTES];
+    &[artifacts::ROUTES, backfill::ROUTES, change::ROUTES, hook::ROUTES, read::ROUTES];

@@ -7,9 +7,13 @@ use super::cluster::{
 };
 use super::{Case, case};
 use crate::model::allocation::AllocStatus;
-use crate::model::limits::{MISSED_RUNS_MAX, REPORTS_PER_PROPOSAL_MAX, STEPS_MAX};
+use crate::model::limits::{
+    BACKFILL_PARALLEL_MAX, BACKFILL_RUNS_MAX, MISSED_RUNS_MAX, REPORTS_PER_PROPOSAL_MAX, STEPS_MAX,
+};
 use crate::model::run::RunId;
+use crate::model::schedule::RunTime;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::workflow::BackfillPlan;
 use crate::state::Command;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
 
@@ -118,6 +122,24 @@ pub(super) const CASES: &[Case] = &[
             times,
             next: None,
         })]
+    }),
+    case("a backfill of 10,000 runs that end at once", |cluster| {
+        let keys = "trigger: { every: 1m }, steps: { a: { when: 'false', command: x } }";
+        let web = spec(&format!("{{ job: web, concurrency: db, {keys} }}"));
+        let times = (0..cluster.size(BACKFILL_RUNS_MAX) as u64).map(Timestamp);
+        let plan = Box::new(BackfillPlan {
+            triggers: web.workflow.iter().flat_map(|one| one.triggers.clone()).collect(),
+            times: times.map(|at| (RunTime::utc(at), 0)).collect(),
+            parallel: BACKFILL_PARALLEL_MAX,
+            ..BackfillPlan::default()
+        });
+        cluster.apply([submit(web)]);
+        vec![change(RunChange::Backfill { job: job("web"), plan, by: String::new() })]
+    }),
+    case("start 10,000 cells that each start a workflow", |cluster| {
+        let step = format!("matrix: {{ i: '${{{{ {} }}}}' }}, job: inner", cluster.size(10_000));
+        cluster.apply([workflow("inner", 1, "command: x"), workflow("web", 1, &step)]);
+        vec![start("web")]
     }),
     case("a workflow with 100,000 runs", |cluster| {
         waiting_runs(cluster);

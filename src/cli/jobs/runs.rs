@@ -24,6 +24,7 @@ use crate::view::run::{
 };
 
 mod artifacts;
+mod backfill;
 mod follow;
 mod ledger;
 mod tree;
@@ -65,6 +66,7 @@ enum RunsVerb {
     #[command(after_help = "Examples:
   orch runs start release -i tag=1.4 -i size=3
   orch runs start backup --detach
+  orch runs start report --backfill 2026-06-01..2026-06-30 --parallel 4
 The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
     Start {
         /// The workflow
@@ -72,6 +74,12 @@ The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
         job: JobRef,
         #[command(flatten)]
         project: ProjectFlag,
+        /// Start a run for each time of its schedule in these days, both inclusive
+        #[arg(long, value_name = "DAY..DAY")]
+        backfill: Option<backfill::DayRange>,
+        /// Runs of the backfill at the same time [default: 1]
+        #[arg(long, value_name = "N", requires = "backfill")]
+        parallel: Option<u32>,
         /// A value for an input; repeat for more
         #[arg(long = "input", short = 'i', value_name = "NAME=VALUE")]
         inputs: Vec<NameValue>,
@@ -251,7 +259,10 @@ pub(crate) async fn run(args: RunsArgs, context: &Context) -> Outcome {
     let output = &context.output;
     match args.verb {
         None => list(args.job.as_ref(), &args.project, args.active, context).await,
-        Some(RunsVerb::Start { job, project, inputs, detach }) => {
+        Some(RunsVerb::Start { job, project, backfill: Some(days), parallel, inputs, detach }) => {
+            backfill::run(&job.id(&project)?, days, parallel, inputs, detach, context).await
+        }
+        Some(RunsVerb::Start { job, project, inputs, detach, .. }) => {
             let row = start(&job.id(&project)?, inputs, context).await?;
             report_started(&row, detach, context).await
         }
@@ -318,7 +329,7 @@ async fn list(
 
 /// The columns of a list of runs.
 pub(crate) const HEADERS: &[&str] =
-    &["RUN", "STATE", "STEPS", "STARTED BY", "CREATED", "TOOK", "MESSAGE"];
+    &["RUN", "STATE", "STEPS", "STARTED BY", "FOR", "CREATED", "TOOK", "MESSAGE"];
 
 /// A run as a row of a table.
 pub(crate) fn cells(row: &RunRow, output: &Output) -> Vec<Cell> {
@@ -328,6 +339,7 @@ pub(crate) fn cells(row: &RunRow, output: &Output) -> Vec<Cell> {
         Cell::state(if row.paused { "paused" } else { &row.state }),
         format!("{}/{}", row.steps_ended, row.steps).into(),
         row.trigger.clone().into(),
+        or_dash(row.time.clone().unwrap_or_default()).into(),
         format!("{} ago", age(output.now, row.created_at)).into(),
         or_dash(took.unwrap_or_default()).into(),
         or_dash(first_line(&row.message)).into(),

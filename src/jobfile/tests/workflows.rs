@@ -38,7 +38,13 @@ fn keys_without_effect_are_refused() {
         (step("image: x, volumes: ['v:/${{ run.id }}']"), "steps.it.volumes: has ${{ }}"),
         (step("image: x, hostname: 'h${{run.number}}'"), "steps.it.hostname: has ${{ }}"),
         (step("run: 'echo ${{ trigger.body.tag }}'"), "only the inputs of the trigger"),
-        (step("run: 'echo ${{ trigger.time }}'"), "there is no field time"),
+        (step("run: 'echo ${{ trigger.hour }}'"), "there is no field hour"),
+        (step("gate: approve, allow_failure: true"), "steps.it.allow_failure: applies to"),
+        (step("job: b, retry: { on: oom }"), "only fails by exit or timeout"),
+        (step("command: x, resources: { cpu: '${{ inputs.no }}' }"), "steps.it.resources: reads"),
+        (beside("concurrency: '${{ steps.it.status }}'"), "concurrency: reads steps before"),
+        (beside("outputs: { a: '${{ steps.it.no }}' }"), "outputs.a: reads"),
+        (trigger("{ every: 1h, pause_after: 0 }"), "trigger.pause_after"),
         (step("command: x, retries: 3"), "unknown key \"retries\"; use retry"),
         (step("command: x, if: 'true'"), "use when"),
         (beside("cleanup_timeout: 1m"), "cleanup_timeout: has no effect"),
@@ -56,7 +62,7 @@ fn keys_without_effect_are_refused() {
         (trigger("{ every: 1h, job: b }"), "trigger.job: applies to event only"),
         (trigger("[{ webhook: true }, { webhook: true }]"), "trigger[1]: is a second webhook"),
         (trigger("{ every: 1h, inputs: { v: b } }"), "trigger.inputs.v: must be one of a"),
-        (trigger("{ every: 1h, inputs: { v: '${{ trigger.time }}' } }"), "has only kind, at_ms"),
+        (trigger("{ every: 1h, inputs: { v: '${{ trigger.hour }}' } }"), "has only kind, at_ms"),
         (
             trigger("{ variable: go, inputs: { v: '${{ trigger.body.v }}' } }"),
             "has only kind, path",
@@ -65,6 +71,25 @@ fn keys_without_effect_are_refused() {
     for (keys, problem) in cases {
         let found = check(&keys).expect_err(&keys);
         assert!(found.contains(problem), "{keys}: {found}");
+    }
+}
+
+#[test]
+fn keys_of_format_3_are_written_as_they_are_read() {
+    for keys in [
+        "steps: { it: { command: x, allow_failure: true } }",
+        "steps: { it: { job: b, retry: 1 } }",
+        "steps: { it: { run: 'echo ${{ trigger.date }}' } }",
+        "steps: { it: { command: x, resources: { gpu: '${{ 1 }}' } } }",
+        "steps: { it: { image: x, resources: { memory: '${{ 1 }}Gi' }, limits: { memory: 2Gi } } }",
+        "steps: { it: { job: b } }, outputs: { a: '${{ steps.it.rows }}' }",
+        "steps: { it: { job: b } }, concurrency: db",
+        "command: x, trigger: { every: 1h, pause_after: 5 }",
+    ] {
+        let jobs = read(&format!("{{ job: a, {keys} }}"), Format::Yaml).expect(keys);
+        assert!(jobs[0].needs_format_3(), "{keys}");
+        let written = crate::writer::with_secrets(&jobs[0]).to_string();
+        assert_eq!(read(&written, Format::Json), Ok(jobs));
     }
 }
 

@@ -17,6 +17,8 @@ use crate::model::workflow::{
 pub(crate) fn add(file: &mut Map<String, Value>, spec: &JobSpec, workflow: &Workflow) {
     let inputs = workflow.inputs.iter().map(|(name, one)| (name.clone(), input(one)));
     put_unless_empty(file, "inputs", Value::Object(inputs.collect()));
+    put_unless_empty(file, "outputs", json!(workflow.outputs));
+    put_unless_empty(file, "concurrency", json!(workflow.concurrency));
     let triggers: Vec<Value> = workflow.triggers.iter().map(trigger).collect();
     match triggers.as_slice() {
         [] => {}
@@ -86,6 +88,7 @@ fn trigger(trigger: &Trigger) -> Value {
         TriggerEvent::Webhook => put(&mut map, "webhook", json!(true)),
     }
     put_unless_empty(&mut map, "inputs", json!(trigger.inputs));
+    put_unless_empty(&mut map, "pause_after", json!(trigger.pause_after));
     if trigger.overlap != OverlapPolicy::default() {
         put(&mut map, "overlap", json!(trigger.overlap.as_str()));
     }
@@ -105,6 +108,7 @@ fn step(step: &Step, spec: &JobSpec, workflow: &Workflow) -> Value {
     });
     put_unless_empty(&mut map, "matrix", Value::Object(matrix.collect()));
     put_unless_empty(&mut map, "max_parallel", json!(step.max_parallel));
+    put_unless_empty(&mut map, "allow_failure", json!(step.allow_failure));
     put_unless_empty(&mut map, "retry", retry(&step.retry));
     put_unless_empty(&mut map, "timeout", step.timeout.map_or(Value::Null, duration));
     if let Some(Concurrency { group, max }) = &step.concurrency {
@@ -168,6 +172,9 @@ fn run(map: &mut Map<String, Value>, step: &TaskStep) {
         map.extend(task(one, labels(one)));
     }
     put_unless_empty(map, "outputs", kinds(&step.outputs));
+    for (key, amount) in &step.resources {
+        map.entry("resources").or_insert(Value::Null)[key] = json!(amount);
+    }
     put_unless_empty(map, "artifacts", json!(step.artifacts));
     put_unless_empty(map, "heartbeat", step.heartbeat.map_or(Value::Null, duration));
 }

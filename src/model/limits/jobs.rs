@@ -173,6 +173,16 @@ pub const FILE_CHUNK_BYTES: usize = 256 << 10;
 pub const TIMERS_PER_COMMAND_MAX: usize = 1000;
 /// Runs that one schedule starts at once for times that were missed.
 pub const MISSED_RUNS_MAX: usize = 100;
+/// Runs of one backfill.
+pub const BACKFILL_RUNS_MAX: usize = 10_000;
+/// Runs of a backfill that may run at the same time.
+pub const BACKFILL_PARALLEL_MAX: u32 = 100;
+/// Failed times that a backfill lists.
+pub const BACKFILL_FAILURES_KEPT: usize = 100;
+/// Failures in a row that `pause_after` can allow.
+pub const PAUSE_AFTER_MAX: u32 = 1000;
+/// Different values that the `resources` of one step can have in the cells of its matrix.
+pub const STEP_SIZES_MAX: usize = 100;
 /// What can follow from one command before format 3: runs that begin, places that are free. Internal.
 pub const FOLLOW_UPS_MAX: usize = 100_000;
 

@@ -219,6 +219,8 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         | Reason::CanaryStep { .. }
         | Reason::CanaryFailed { .. }
         | Reason::CanaryInconclusive { .. }
+        | Reason::GroupBusy { .. }
+        | Reason::TriggerPaused { .. }
         | Reason::CleanupFailed { .. }
         | Reason::CleanupStopped { .. }
         | Reason::CleanupTimedOut { .. }

@@ -20,6 +20,9 @@ pub struct Trigger {
     /// What happens if an earlier run has not ended.
     #[serde(default)]
     pub overlap: OverlapPolicy,
+    /// It is paused after this many of its runs have failed in a row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_after: Option<u32>,
 }
 
 impl Trigger {
@@ -71,11 +74,13 @@ impl TriggerEvent {
     /// The fields of `trigger` that its inputs can read. Steps can read all but `body`.
     pub fn fields(&self) -> &'static [&'static str] {
         match self {
-            Self::Schedule(_) => &["kind", "at_ms"],
-            Self::Job { event: JobEvent::Deployed, .. } => &["kind", "job", "version"],
-            Self::Job { .. } => &["kind", "job", "run", "version"],
-            Self::Variable(_) => &["kind", "path"],
-            Self::Webhook => &["kind", "body"],
+            Self::Schedule(_) => &["kind", "at_ms", "time", "date"],
+            Self::Job { event: JobEvent::Deployed, .. } => {
+                &["kind", "job", "version", "time", "date"]
+            }
+            Self::Job { .. } => &["kind", "job", "run", "version", "time", "date"],
+            Self::Variable(_) => &["kind", "path", "time", "date"],
+            Self::Webhook => &["kind", "body", "time", "date"],
         }
     }
 }

@@ -86,9 +86,11 @@ impl Workflow {
                 _ => None,
             },
             ["run", "number"] => Some(Type::Number),
+            ["trigger", "time" | "date"] => Some(Type::Text),
             ["trigger", "kind"] => {
                 let mut kinds = vec!["hand", "run"];
                 kinds.extend(self.triggers.iter().map(|trigger| trigger.on.kind()));
+                kinds.extend(self.schedules().next().map(|_| "backfill"));
                 kinds.dedup();
                 Some(words(&kinds))
             }
@@ -174,6 +176,7 @@ fn step_value_type(
         ["status"] => {
             let need = step.needs.iter().find(|need| need.step == index);
             Ok(match need.map(|need| need.until) {
+                Some(RequiredOutcome::Succeeded) if other.allow_failure => words(&ENDED[..3]),
                 Some(RequiredOutcome::Succeeded) if other.when.is_some() => {
                     words(&["succeeded", "skipped"])
                 }
@@ -183,6 +186,8 @@ fn step_value_type(
             })
         }
         [ITEM, "status"] | ["status", ITEM] if is_matrix => Ok(words(&ENDED)),
+        // The workflow that it starts declares them.
+        [ITEM, _] | [_, ITEM] if matches!(other.action, StepAction::Job(_)) => Ok(Type::Any),
         [ITEM, key] | [key, ITEM] if is_matrix && *key != ITEM => {
             output(key).ok_or_else(|| format!("reads {key} of {name}, which has no such output"))
         }

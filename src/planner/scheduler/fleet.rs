@@ -366,3 +366,14 @@ pub(super) fn seed(request: &PlacementRequest<'_>) -> u64 {
     bytes.extend(request.refused.into_iter().flat_map(|last| last.id.0.to_be_bytes()));
     xxh3_64(&bytes)
 }
+
+impl<'s> PlacementRequest<'s> {
+    /// The key that it shares with equivalent replicas of its job.
+    pub(crate) fn equivalence_key(&self) -> EquivalenceKey<'s> {
+        let step = self.step.map(|(step, _)| {
+            let size = self.spec.reserved();
+            (step, [size.cpu_milli, size.memory, size.disk, u64::from(size.gpu)])
+        });
+        (self.id, self.version, step)
+    }
+}

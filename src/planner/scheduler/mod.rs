@@ -49,8 +49,8 @@ pub(crate) struct PlacementRequest<'s> {
     pub(crate) step: Option<(u16, u32)>,
 }
 
-/// Job, version and step: replicas with the same key fit on the same nodes.
-pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<u16>);
+/// Job, version, and step with its resources: replicas with the same key fit on the same nodes.
+pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4])>);
 
 /// Nodes that were asked to fetch the images of a replica.
 #[derive(Debug, Clone, Copy, Default)]
@@ -62,11 +62,6 @@ pub(crate) struct PreparedNodes<'s> {
 }
 
 impl<'s> PlacementRequest<'s> {
-    /// The key that it shares with equivalent replicas of its job.
-    pub(crate) fn equivalence_key(&self) -> EquivalenceKey<'s> {
-        (self.id, self.version, self.step.map(|(step, _)| step))
-    }
-
     /// The running allocation that it replaces.
     pub(crate) fn replaced(&self) -> Option<&'s Allocation> {
         self.previous.filter(|previous| !previous.ended())

@@ -87,6 +87,12 @@ pub const RULES: &[BuiltinRule] = {
             State(jobs::stuck_deployments),
             "a deployment is past its deadline, or has failed without a revert",
         ),
+        warning(
+            "TriggerPaused",
+            0,
+            State(jobs::paused_triggers),
+            "a trigger is paused after failed runs",
+        ),
         warning("ScheduledRunFailed", 0, State(jobs::failed_runs), "a scheduled run has failed"),
         warning(
             "ScheduledRunMissed",

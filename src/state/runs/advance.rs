@@ -124,7 +124,8 @@ impl ApplyContext<'_> {
 
     /// Starts the cells and steps of a run that had to wait for another log entry.
     pub(crate) fn resume(&mut self, id: &RunId) {
-        let Some(mut run) = self.load_run(id).filter(Run::active) else { return };
+        let is_running = |run: &Run| run.status == RunStatus::Running;
+        let Some(mut run) = self.load_run(id).filter(is_running) else { return };
         let workflow = run.workflow.clone();
         for (index, step) in (0..).zip(&workflow.steps) {
             if run.steps[usize::from(index)].status == StepStatus::Running {
@@ -206,13 +207,16 @@ impl ApplyContext<'_> {
             if run.stops(index) || !has_more || state.open_cells() >= max {
                 return;
             }
+            if run.paused && step.repeats_job() {
+                return;
+            }
             if begun > 0 && self.must_pause() {
                 return self.defer(FollowUp::Advance(run.id.clone()));
             }
             let cell = self.reset_next_cell(run, index).unwrap_or(begun);
             match &step.action {
                 StepAction::Task(_) => self.enqueue_cell(run, index, cell, step),
-                StepAction::Job(job) => self.start_child(run, index, job),
+                StepAction::Job(job) => self.start_child(run, index, cell, job),
                 StepAction::Gate(gate) => self.open_gate(run, index, gate),
             }
         }
@@ -221,6 +225,9 @@ impl ApplyContext<'_> {
     /// Puts a cell into the queue for a node.
     fn enqueue_cell(&mut self, run: &mut Run, index: u16, cell: u32, step: &Step) {
         self.work.add(cost::ROW);
+        if let Err(why) = self.size_cell(run, index, cell, step) {
+            return self.end_cell(run, index, cell, StepStatus::Failed, &why);
+        }
         let group = step.concurrency.as_ref().map(|group| {
             self.work.add(2 * cost::ROW);
             let name = |scope: &dyn Scope| text::fill_text(&group.group, scope);
@@ -352,7 +359,8 @@ impl ApplyContext<'_> {
         let counts = |step: &Step| {
             !is_stopped || step.needs.iter().any(|need| need.until == RequiredOutcome::Ended)
         };
-        let steps = run.steps.iter().zip(&run.workflow.steps);
+        let steps =
+            run.steps.iter().zip(&run.workflow.steps).filter(|(_, step)| !step.allow_failure);
         let mut failed =
             steps.filter(|(state, step)| state.status == StepStatus::Failed && counts(step));
         let (status, reason) = match failed.next() {
@@ -374,7 +382,13 @@ impl ApplyContext<'_> {
                 let (step, cause) = (step.name.as_str().into(), state.reason.clone().into());
                 (RunStatus::Failed, Reason::StepFailed { step, cause })
             }
-            None => (RunStatus::Succeeded, Reason::NONE),
+            None => match self.evaluate_outputs(run) {
+                Ok(outputs) => {
+                    run.outputs = outputs;
+                    (RunStatus::Succeeded, Reason::NONE)
+                }
+                Err(why) => (RunStatus::Failed, self.truncate_reason(&why)),
+            },
         };
         run.status = status;
         run.reason = reason;
@@ -383,6 +397,9 @@ impl ApplyContext<'_> {
         let reason = run.reason.clone();
         self.add_ledger_entry(run, String::new(), status.as_str(), "", &reason);
         self.emit_run(run, "", RunEvent::Ended, &Reason::RunEnded { status, cause: reason.into() });
+        self.leave_group(run);
+        self.count_for_trigger(run);
+        self.count_for_backfill(&run.id, status);
         self.defer(FollowUp::NextRun(run.id.job.clone()));
         let number = Some(run.id.number).filter(|_| self.state.is_bounded());
         self.defer(FollowUp::Ended(run.id.job.clone(), number));
@@ -423,6 +440,9 @@ impl ApplyContext<'_> {
                 self.request_stop(alloc, StopReason::JobStopped)
             }
         }
+        if run.active() {
+            self.wake_group(&run);
+        }
         self.state.runs.remove(id);
     }
 
@@ -431,7 +451,7 @@ impl ApplyContext<'_> {
         let before = run.steps[usize::from(index)].clone();
         self.work.add_each(1 + before.total as usize, cost::LOOKUP);
         self.state.runs.unindex_cells(run, index);
-        run.matrix_cells = run.matrix_cells.saturating_sub(cells_of(&before.axes, before.total));
+        run.matrix_cells = run.matrix_cells.saturating_sub(before.size());
         run.steps[usize::from(index)] = Arc::new(StepState {
             rounds: before.rounds + 1,
             began_at: before.began_at,
@@ -465,6 +485,9 @@ fn step_readiness(run: &Run, index: u16, step: &Step) -> StepReadiness {
         (RequiredOutcome::Ended, _) => true,
         (RequiredOutcome::Failed, status) => status == StepStatus::Failed,
         (RequiredOutcome::Passed, status) => status == StepStatus::Succeeded,
+        (RequiredOutcome::Succeeded, StepStatus::Failed) => {
+            run.workflow.steps[usize::from(need.step)].allow_failure
+        }
         (RequiredOutcome::Succeeded, status) => {
             matches!(status, StepStatus::Succeeded | StepStatus::Skipped)
         }

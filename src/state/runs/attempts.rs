@@ -59,6 +59,7 @@ impl ApplyContext<'_> {
         if state.status != StepStatus::Queued || !may_run || known.paused || known.stops(step) {
             return None;
         }
+        let sized = known.sized_spec(step, state).cloned();
         let workflow = known.workflow.clone();
         let of_step = workflow.steps.get(usize::from(step))?;
         let StepAction::Task(task) = &of_step.action else { return None };
@@ -67,7 +68,8 @@ impl ApplyContext<'_> {
             return None;
         }
         self.count_placement(&row.job, &task.spec, &row.node);
-        let (reserved, reserved_ports, ports) = self.state.fits_on(&node, &task.spec, &row)?;
+        let (reserved, reserved_ports, ports) =
+            self.state.fits_on(&node, sized.as_ref().unwrap_or(&task.spec), &row)?;
         let mut run = self.load_run(&id)?;
         self.work.add(2 * work::of(&task.spec) + work::of(&task.artifacts));
         let filled = self.in_scope(&run, Some((step, cell)), |scope| {
@@ -94,6 +96,7 @@ impl ApplyContext<'_> {
                 return None;
             }
         };
+        let spec = run.with_time_variables(super::resources::resized(spec, sized.as_deref()));
         // The cells of a step often run the same.
         let last = self.state.newest_of(&row.job).next().and_then(|alloc| alloc.own_spec.as_ref());
         let spec = last.filter(|last| **last == spec).cloned().unwrap_or(spec);
@@ -288,7 +291,7 @@ impl ApplyContext<'_> {
     }
 
     /// Tries a failed cell again, or ends it.
-    fn handle_cell_failure(
+    pub(super) fn handle_cell_failure(
         &mut self,
         run: &mut Run,
         (step, cell): (u16, u32),

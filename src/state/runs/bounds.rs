@@ -93,7 +93,7 @@ impl ApplyContext<'_> {
     pub(crate) fn abort(&mut self, id: &RunId, why: &Reason) {
         let mut chain = vec![(id.clone(), why.clone())];
         while let Some((last, _)) = chain.last()
-            && let Some((parent, _)) =
+            && let Some((parent, ..)) =
                 self.state.runs.parents_of(&last.job, Some(last.number)).pop()
             && chain.iter().all(|(known, _)| *known != parent)
         {

@@ -46,13 +46,15 @@ impl ApplyContext<'_> {
             run.cancelled = true;
             why.clone_into(&mut run.reason);
             if !self.state.is_format_2() {
-                let has_begun = run.steps.iter().any(|step| step.began_at.is_some());
+                let has_begun =
+                    !run.waits_for_group() && run.steps.iter().any(|step| step.began_at.is_some());
                 let cleans_up = mode != StopMode::Now && has_begun;
                 let cleanup_until = cleans_up.then(|| self.stamp.at + run.workflow.cleanup_time());
                 let timed_out = mode == StopMode::Timeout;
                 run.stop = Some(RunCancellation { timed_out, cleanup_until });
                 run.aborted |= timed_out;
                 run.paused &= !cleans_up;
+                self.wake_children(&run);
             }
         }
         self.add_ledger_entry(&mut run, String::new(), "cancelling", by, why);
@@ -118,7 +120,7 @@ impl ApplyContext<'_> {
                     (StepAction::Task(_), Some(alloc)) => {
                         self.request_stop(*alloc, StopReason::JobStopped)
                     }
-                    (StepAction::Job(_), _) => self.cancel_child(run, index, by, &why),
+                    (StepAction::Job(_), _) => self.cancel_child(run, index, *at, by, &why),
                     _ => self.end_cell(run, index, *at, status, &stopped),
                 }
             }

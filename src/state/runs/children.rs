@@ -18,7 +18,7 @@ use crate::model::reason::Reason;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
-use crate::model::workflow::{JobStep, StepAction};
+use crate::model::workflow::{JobStep, StepAction, StepFailure};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
@@ -50,8 +50,8 @@ impl State {
     }
 
     /// How the version of a job, or the run of a workflow, that a step has started has ended.
-    fn child_outcome(&self, parent: &Run, index: u16) -> ChildOutcome {
-        let cell = parent.cell(index, 0).filter(|cell| cell.status == StepStatus::Running)?;
+    fn child_outcome(&self, parent: &Run, index: u16, at: u32) -> ChildOutcome {
+        let cell = parent.cell(index, at).filter(|cell| cell.status == StepStatus::Running)?;
         let (id, number) = cell.child.as_ref().map(|(id, number)| (id, *number))?;
         let Some(job) = self.jobs.get(id) else {
             return Some(Err(Reason::ChildGone { job: id.clone().into(), run: None }));
@@ -126,13 +126,23 @@ impl State {
 
 impl ApplyContext<'_> {
     /// Starts the job of a step.
-    pub(super) fn start_child(&mut self, run: &mut Run, index: u16, step: &JobStep) {
+    pub(super) fn start_child(&mut self, run: &mut Run, index: u16, at: u32, step: &JobStep) {
         let child = step.id(&run.id.job);
         let is_workflow =
             self.state.job(&child).is_some_and(|job| job.spec().kind == JobKind::Workflow);
+        let repeats = run.workflow.steps[usize::from(index)].repeats_job();
+        if repeats && !is_workflow {
+            let error = format!("matrix and retry need a workflow, and {child} is not one");
+            let why = Reason::Refused { error: error.into() };
+            return self.end_cell(run, index, at, StepStatus::Failed, &why);
+        }
+        if repeats && run.paused {
+            let why = run.cell(index, at).map(|cell| cell.reason.clone()).unwrap_or_default();
+            return self.retry_later(run, (index, at), PAUSED_POLL_INTERVAL, why);
+        }
         if let Some(why) = self.state.inactive_block(&child.project).filter(|_| is_workflow) {
             let why = Reason::ProjectInactive { error: why.to_string().into() };
-            return self.retry_later(run, (index, 0), PAUSED_POLL_INTERVAL, why);
+            return self.retry_later(run, (index, at), PAUSED_POLL_INTERVAL, why);
         }
         let is_format_2 = self.state.is_format_2();
         if !is_format_2 && self.queue_for_batch_job(run, index, &child) {
@@ -140,10 +150,10 @@ impl ApplyContext<'_> {
         }
         let span = (!is_format_2).then(|| self.state.step_span(run, index));
         let outer = std::mem::replace(&mut self.trace, span);
-        let started = match self.continue_child(run, index, &child) {
+        let started = match self.continue_child(run, index, at, &child) {
             Some(number) => Ok(number),
             None => self
-                .in_scope(run, None, |scope| set::evaluate_set(step, scope))
+                .in_scope(run, Some((index, at)), |scope| set::evaluate_set(step, scope))
                 .map_err(invalid)
                 .and_then(|set| self.start_job(run, &child, set)),
         };
@@ -151,32 +161,32 @@ impl ApplyContext<'_> {
         let number = match started {
             Ok(number) => number,
             Err(Rejected { code: RejectedCode::Unchecked, message }) => {
-                return self.wait_for_scanner(run, index, 0, message);
+                return self.wait_for_scanner(run, index, at, message);
             }
             Err(Rejected { code, message }) => {
                 let why = Reason::Refused { error: message.into() };
                 if is_workflow && code == RejectedCode::TooLarge && self.state.is_bounded() {
                     self.abort_later(run, index, &why);
                 }
-                self.change_cell(run, index, 0, |_| {});
-                return self.end_cell(run, index, 0, StepStatus::Failed, &why);
+                self.change_cell(run, index, at, |_| {});
+                return self.end_cell(run, index, at, StepStatus::Failed, &why);
             }
         };
         let timeout = run.workflow.steps[usize::from(index)].timeout;
         let due = timeout.map(|timeout| self.stamp.at + timeout);
-        self.change_cell(run, index, 0, |cell| {
+        self.change_cell(run, index, at, |cell| {
             cell.due = due;
             cell.status = StepStatus::Running;
-            cell.attempt = 1;
+            cell.attempt = cell.failures + 1;
             cell.reason = Reason::NONE;
             cell.child = Some((child.clone(), number));
             cell.child_run = u32::try_from(number).ok().filter(|_| is_workflow && !is_format_2);
         });
-        let label = run.label(index, 0);
+        let label = run.label(index, at);
         let what = self.state.child_name(&child, number);
         self.add_ledger_entry(run, label, "started", "", &what.into());
-        if let Some(outcome) = self.state.child_outcome(run, index) {
-            self.handle_child_end(run, index, outcome);
+        if let Some(outcome) = self.state.child_outcome(run, index, at) {
+            self.handle_child_end(run, index, at, outcome);
         }
     }
 
@@ -209,8 +219,8 @@ impl ApplyContext<'_> {
 
     /// After a retry: continues the run that the step has started before, unless its workflow has
     /// changed since.
-    fn continue_child(&mut self, run: &Run, index: u16, child: &JobId) -> Option<u64> {
-        let number = run.cell(index, 0)?.child_run?.into();
+    fn continue_child(&mut self, run: &Run, index: u16, at: u32, child: &JobId) -> Option<u64> {
+        let number = run.cell(index, at)?.child_run?.into();
         let version = self.state.job(child)?.current().version;
         let known =
             self.state.child_run(run, child, number).filter(|run| run.version == version)?;
@@ -225,12 +235,12 @@ impl ApplyContext<'_> {
     }
 
     /// Ends a step whose job takes too long.
-    pub(super) fn time_out_child(&mut self, run: &mut Run, index: u16) {
+    pub(super) fn time_out_child(&mut self, run: &mut Run, index: u16, at: u32) {
         let timeout = run.workflow.steps[usize::from(index)].timeout.unwrap_or_default();
         let why = Reason::Timeout { timeout };
-        let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
-        self.stop_batch(run, index);
-        self.end_cell(run, index, 0, StepStatus::Failed, &why);
+        let child = run.cell(index, at).and_then(|cell| cell.child.clone());
+        self.stop_batch(run, index, at);
+        self.fail_child(run, index, at, StepFailure::Timeout, &why);
         if let Some((job, number)) = child {
             let number = u32::try_from(number).unwrap_or_default();
             self.cancel(&RunId { job, number }, "", &why, StopMode::CleanUp);
@@ -239,17 +249,24 @@ impl ApplyContext<'_> {
 
     /// Ends a step of a cancelled run, with the run or batch job that it has started; a deployment
     /// continues. Before a cleanup, the step waits for that run.
-    pub(super) fn cancel_child(&mut self, run: &mut Run, index: u16, by: &str, why: &Reason) {
-        let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
+    pub(super) fn cancel_child(
+        &mut self,
+        run: &mut Run,
+        index: u16,
+        at: u32,
+        by: &str,
+        why: &Reason,
+    ) {
+        let child = run.cell(index, at).and_then(|cell| cell.child.clone());
         let child = child.filter(|(job, _)| self.is_workflow(job));
         let child = child
             .map(|(job, number)| RunId { job, number: u32::try_from(number).unwrap_or_default() });
         let cleans_up = run.cleanup_until().is_some();
         let is_active = |id: &RunId| self.state.runs.get(id).is_some_and(|child| child.active());
         if !cleans_up || !child.as_ref().is_some_and(is_active) {
-            self.stop_batch(run, index);
+            self.stop_batch(run, index, at);
             let (status, why) = run.status_when_stopped();
-            self.end_cell(run, index, 0, status, &why);
+            self.end_cell(run, index, at, status, &why);
         }
         if let Some(child) = child {
             self.cancel(&child, by, why, if cleans_up { StopMode::CleanUp } else { StopMode::Now });
@@ -257,8 +274,8 @@ impl ApplyContext<'_> {
     }
 
     /// Stops the batch job of a step, if that still runs what the step has started.
-    fn stop_batch(&mut self, run: &Run, index: u16) {
-        let cell = run.cell(index, 0).filter(|cell| cell.status == StepStatus::Running);
+    fn stop_batch(&mut self, run: &Run, index: u16, at: u32) {
+        let cell = run.cell(index, at).filter(|cell| cell.status == StepStatus::Running);
         let Some((id, _)) =
             cell.filter(|cell| cell.group.is_some()).and_then(|cell| cell.child.as_ref())
         else {
@@ -266,38 +283,84 @@ impl ApplyContext<'_> {
         };
         let is_batch = |job: &Arc<Job>| matches!(job.spec().kind, JobKind::Batch { .. });
         if self.state.job(id).is_some_and(is_batch)
-            && self.state.child_outcome(run, index).is_none()
+            && self.state.child_outcome(run, index, at).is_none()
         {
             // It exists, so that this is not refused.
             drop(self.stop_job(id, false));
         }
     }
 
-    fn handle_child_end(&mut self, run: &mut Run, index: u16, outcome: Result<(), Reason>) {
+    fn handle_child_end(
+        &mut self,
+        run: &mut Run,
+        index: u16,
+        at: u32,
+        outcome: Result<(), Reason>,
+    ) {
         match outcome {
-            Ok(()) => self.end_cell(run, index, 0, StepStatus::Succeeded, &Reason::NONE),
-            Err(why) if run.stop.is_some() && run.stops(index) => {
-                self.end_cell(run, index, 0, run.status_when_stopped().0, &why);
+            Ok(()) => {
+                let child = run.cell(index, at).and_then(|cell| cell.child.as_ref());
+                let child = child.and_then(|(id, number)| self.state.child_run(run, id, *number));
+                let outputs = child.map(|child| child.outputs.clone()).unwrap_or_default();
+                if !outputs.is_empty() {
+                    self.change_cell(run, index, at, |cell| cell.outputs = outputs);
+                }
+                self.end_cell(run, index, at, StepStatus::Succeeded, &Reason::NONE);
             }
-            Err(why) => self.end_cell(run, index, 0, StepStatus::Failed, &why),
+            Err(why) if run.stop.is_some() && run.stops(index) => {
+                self.end_cell(run, index, at, run.status_when_stopped().0, &why);
+            }
+            Err(why @ Reason::ChildRunEnded { status: RunStatus::Failed, .. }) => {
+                self.fail_child(run, index, at, StepFailure::Exit, &why);
+            }
+            Err(why) => self.end_cell(run, index, at, StepStatus::Failed, &why),
+        }
+    }
+
+    /// Tries a cell again whose run has failed, or ends it.
+    fn fail_child(
+        &mut self,
+        run: &mut Run,
+        index: u16,
+        at: u32,
+        failure: StepFailure,
+        why: &Reason,
+    ) {
+        let workflow = run.workflow.clone();
+        let step = &workflow.steps[usize::from(index)];
+        if step.retry.attempts == 0 {
+            return self.end_cell(run, index, at, StepStatus::Failed, why);
+        }
+        self.change_cell(run, index, at, |cell| cell.child = None);
+        self.handle_cell_failure(run, (index, at), step, failure, why);
+        // Without a delay it is queued for a node, but only its timer starts a job.
+        if run.cell(index, at).is_some_and(|cell| cell.status == StepStatus::Queued) {
+            self.retry_later(run, (index, at), Millis(0), why.clone());
+        }
+    }
+
+    /// Starts the cells of steps with `job` that a pause has kept from starting.
+    pub(super) fn wake_children(&mut self, run: &Run) {
+        if !run.paused && run.workflow.steps.iter().any(|step| step.repeats_job()) {
+            self.defer(FollowUp::Advance(run.id.clone()));
         }
     }
 
     /// Ends those of these steps whose job has ended, and starts the one that has waited for that.
     pub(crate) fn notify_parents(&mut self, child: &JobId, parents: &[ParentStep]) {
         let rest = |parents| FollowUp::Parents(child.clone(), parents);
-        self.for_each_bounded(parents, rest, |change, (id, index)| {
+        self.for_each_bounded(parents, rest, |change, (id, index, at)| {
             change.work.add(2 * cost::LOOKUP);
             let Some(known) = change.state.runs.get(id).cloned() else { return };
-            let outcome = change.state.child_outcome(&known, *index);
+            let outcome = change.state.child_outcome(&known, *index, *at);
             let is_queued =
-                known.cell(*index, 0).is_some_and(|cell| cell.status == StepStatus::Queued);
+                known.cell(*index, *at).is_some_and(|cell| cell.status == StepStatus::Queued);
             let run = (outcome.is_some() || (is_queued && !known.stops(*index)))
                 .then(|| change.load_run(id));
             let Some(mut run) = run.flatten() else { return };
             match (outcome, &known.workflow.steps[usize::from(*index)].action) {
-                (Some(outcome), _) => change.handle_child_end(&mut run, *index, outcome),
-                (None, StepAction::Job(step)) => change.start_child(&mut run, *index, step),
+                (Some(outcome), _) => change.handle_child_end(&mut run, *index, *at, outcome),
+                (None, StepAction::Job(step)) => change.start_child(&mut run, *index, *at, step),
                 (None, _) => {}
             }
             change.advance(&mut run);
@@ -323,7 +386,11 @@ impl ApplyContext<'_> {
             let by = run.id.to_string();
             let order = RunRequest {
                 inputs: set,
-                trigger: trigger.into(),
+                trigger: trigger
+                    .into_iter()
+                    .chain(run.time_fields())
+                    .chain(run.held_groups())
+                    .collect(),
                 by,
                 depth: run.depth + 1,
                 overlap: None,

@@ -146,13 +146,16 @@ impl ApplyContext<'_> {
         if !self.is_workflow(id) {
             return 0;
         }
-        if !verb.cancels() {
+        if verb.cancels() {
+            self.cancel_backfill(id);
+        } else {
             self.work.add(cost::ROW);
             self.state.runs.change_job(id, |of_job| {
                 of_job.paused = verb == RunVerb::Pause;
                 if verb == RunVerb::Resume {
                     // What was due in between was not wanted.
                     of_job.planned.clear();
+                    of_job.failures.clear();
                 }
             });
             let version = self.state.jobs.get(id).map_or(0, |job| job.current().version);
@@ -201,6 +204,8 @@ impl ApplyContext<'_> {
             if paused { ("paused", RunEvent::Paused) } else { ("resumed", RunEvent::Resumed) };
         self.add_ledger_entry(&mut run, String::new(), what, by, &Reason::NONE);
         self.emit_run(&run, "", change, &by.into());
+        self.wake_group(&run);
+        self.wake_children(&run);
         // Steps that could have started meanwhile.
         self.advance(&mut run);
         self.store_run(run);
@@ -230,10 +235,10 @@ impl ApplyContext<'_> {
                     self.handle_gate_timer(&mut run, step, gate, self.stamp.at);
                 }
                 (StepAction::Job(_), Some(StepStatus::Running)) => {
-                    self.time_out_child(&mut run, step)
+                    self.time_out_child(&mut run, step, cell)
                 }
                 (StepAction::Job(job), Some(StepStatus::Retrying)) => {
-                    self.start_child(&mut run, step, job)
+                    self.start_child(&mut run, step, cell, job)
                 }
                 (_, Some(StepStatus::Running)) => self.time_out(&mut run, step, cell),
                 _ => self.change_cell(&mut run, step, cell, |cell| {
@@ -250,6 +255,7 @@ impl ApplyContext<'_> {
 
     /// Cancels the runs of a job that is stopped.
     pub(crate) fn stop_runs(&mut self, job: &JobId) {
+        self.cancel_backfill(job);
         let why = Reason::JobStopped;
         self.change_active_runs(
             job,

@@ -38,7 +38,7 @@ impl ApplyContext<'_> {
             if let StepAction::Job(job) = &workflow.steps[usize::from(step)].action
                 && !run.stops(step)
             {
-                self.start_child(&mut run, step, job);
+                self.start_child(&mut run, step, cell, job);
                 self.advance(&mut run);
             }
             self.emit_run(&run, "", RunEvent::Due, &Reason::NONE);

@@ -6,6 +6,7 @@
 
 mod advance;
 mod attempts;
+mod backfill;
 mod bounds;
 mod cancel;
 mod check_job;
@@ -14,8 +15,13 @@ mod control;
 mod files;
 mod gates;
 mod groups;
+mod outputs;
+mod pause_after;
+mod resources;
 mod retry;
 mod run;
+mod run_groups;
+mod run_time;
 mod scope;
 mod set;
 mod shared;
@@ -34,6 +40,7 @@ pub(super) use self::bounds::CellCount;
 pub(super) use self::control::RunAction;
 pub use self::control::{RunSelection, RunVerb};
 pub use self::run::{Cell, Run, StepState, chain_hash};
+pub use self::run_time::add_time;
 pub use self::set::check_set;
 pub(super) use self::shared::SharedWorkflows;
 use self::table::WHOLE_RUN;
@@ -45,7 +52,9 @@ use super::State;
 use crate::model::expression::Value;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::run::RunId;
+use crate::model::schedule::RunTime;
 use crate::model::time::Timestamp;
+use crate::model::workflow::BackfillPlan;
 
 /// A change of runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,6 +132,17 @@ pub enum RunChange {
         /// The result of the delivery.
         text: String,
     },
+    /// Like `Due`, for a schedule that is not in UTC.
+    DueInZone {
+        job: JobId,
+        version: u64,
+        trigger: u16,
+        expected: Option<Timestamp>,
+        times: Vec<RunTime>,
+        next: Option<Timestamp>,
+    },
+    /// Starts a backfill.
+    Backfill { job: JobId, plan: Box<BackfillPlan>, by: String },
 }
 
 impl RunChange {
@@ -130,6 +150,8 @@ impl RunChange {
     pub(crate) fn project(&self) -> Option<&ProjectName> {
         match self {
             Self::Start { job, .. } | Self::Hook { job, .. } => Some(&job.project),
+            Self::Backfill { job, .. } => Some(&job.project),
+            Self::DueInZone { .. } => None,
             Self::Answer { run, .. } | Self::Retry { run, .. } => Some(&run.job.project),
             Self::Control { of, .. } => Some(&of.project),
             Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } => None,

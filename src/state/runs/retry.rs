@@ -57,7 +57,13 @@ impl ApplyContext<'_> {
             None => {
                 let bad = |status| matches!(status, StepStatus::Failed | StepStatus::Cancelled);
                 let steps = (0..).zip(&run.steps).filter(|(_, step)| bad(step.status));
-                steps.map(|(index, _)| index).collect()
+                let is_allowed = |index: u16| {
+                    let state = &run.steps[usize::from(index)];
+                    workflow.steps[usize::from(index)].allow_failure
+                        && state.status == StepStatus::Failed
+                        && state.reason != Reason::RunTimedOut
+                };
+                steps.map(|(index, _)| index).filter(|index| !is_allowed(*index)).collect()
             }
         };
         if first.is_empty() {
@@ -102,6 +108,9 @@ impl ApplyContext<'_> {
         run.started_at = Some(self.stamp.at);
         run.ended_at = None;
         run.reason = Reason::NONE;
+        run.outputs.clear();
+        self.wait_for_group(&mut run);
+        self.wake_children(&run);
         let names: Vec<_> = first.iter().map(|index| run.label(*index, 0)).collect();
         self.add_ledger_entry(
             &mut run,

@@ -7,9 +7,11 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::run_groups::RunGroup;
 use crate::limits::{CELL_BYTES, LEDGER_ENTRIES_MAX};
 use crate::model::access::Digest;
 use crate::model::expression::Value;
+use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
@@ -40,6 +42,12 @@ pub struct Run {
     /// Its trigger: `kind` and details, which expressions read as `trigger`.
     #[serde(default)]
     pub trigger: Arc<BTreeMap<String, Value>>,
+    /// Its outputs, once it has succeeded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outputs: BTreeMap<String, Value>,
+    /// Its concurrency group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Box<RunGroup>>,
     /// The number of runs that led to this one, through triggers and steps.
     #[serde(default)]
     pub depth: u8,
@@ -131,6 +139,9 @@ pub struct StepState {
     /// The values of its matrix.
     #[serde(default)]
     pub axes: Arc<BTreeMap<String, Vec<Value>>>,
+    /// With expressions in `resources`: its specification with each of their values so far.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sizes: Vec<Arc<JobSpec>>,
     /// The number of its cells; 1 without a matrix.
     #[serde(default)]
     pub total: u32,
@@ -177,6 +188,9 @@ pub struct Cell {
     /// The number of the current or last attempt.
     #[serde(default)]
     pub attempt: u32,
+    /// Its index in the `sizes` of its step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u16>,
     /// Failures that count for its retries.
     #[serde(default)]
     pub failures: u32,
@@ -226,6 +240,12 @@ impl Cell {
 }
 
 impl StepState {
+    /// Its size for the bounds of its run, in cells.
+    pub(super) fn size(&self) -> usize {
+        let specs = self.sizes.iter().map(|spec| (work::of(spec) / CELL_BYTES) as usize);
+        cells_of(&self.axes, self.total) + specs.sum::<usize>()
+    }
+
     /// Whether some of its cells have started and not ended.
     pub(super) fn has_open_cells(&self) -> bool {
         self.open_cells() > 0
@@ -266,7 +286,7 @@ impl Run {
         // The ledger has the inputs too.
         let values = 2 * work::of(&self.inputs) + work::of(&self.trigger);
         self.value_cells = (values / CELL_BYTES).saturating_sub(SMALL_VALUE_CELLS) as usize;
-        self.matrix_cells = self.steps.iter().map(|step| cells_of(&step.axes, step.total)).sum();
+        self.matrix_cells = self.steps.iter().map(|step| step.size()).sum();
     }
 
     /// Whether it can still change by itself.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::cancel::StopMode;
+use super::run_time::add_time;
 use super::{Run, RunAction, StepState};
 use crate::limits::{
     CHAINED_RUNS_MAX, RUN_DEPTH_MAX, RUN_VALUES_BYTES_MAX, RUNS_ACTIVE_MAX,
@@ -14,6 +15,7 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
 use crate::model::run::{RunId, RunStatus, StepStatus};
+use crate::model::schedule::RunTime;
 use crate::model::work;
 use crate::model::workflow::{OverlapPolicy, Workflow};
 use crate::state::apply::ApplyContext;
@@ -90,12 +92,18 @@ impl ApplyContext<'_> {
                 format!("{id} has {RUNS_ACTIVE_MAX} runs that have not ended, the most possible");
             return refused(RejectedCode::TooLarge, why);
         }
-        let overlap = order.overlap.unwrap_or(OverlapPolicy::Allow);
+        let overlap = match order.overlap.unwrap_or(OverlapPolicy::Allow) {
+            OverlapPolicy::Skip | OverlapPolicy::Cancel if self.state.runs.only_backfills(id) => {
+                OverlapPolicy::Queue
+            }
+            overlap => overlap,
+        };
         if overlap == OverlapPolicy::Skip && !earlier.is_empty() {
             return Ok(Reply::Run { number: None });
         }
         let by = order.by.clone();
         let mut run = self.new_run(&job, workflow, RunRequest { inputs, ..order });
+        run.group = self.group_of(&run)?;
         // A run that takes the place of others must not be refused because of them.
         let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();
         if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
@@ -128,7 +136,10 @@ impl ApplyContext<'_> {
     }
 
     /// The next run of a job, which is not stored yet.
-    fn new_run(&self, job: &Job, workflow: Arc<Workflow>, order: RunRequest) -> Run {
+    fn new_run(&self, job: &Job, workflow: Arc<Workflow>, mut order: RunRequest) -> Run {
+        if !self.state.is_format_2() {
+            add_time(&mut order.trigger, RunTime::utc(self.stamp.at));
+        }
         let id = job.spec().id();
         let of_job = self.state.runs.workflow_state(&id).cloned().unwrap_or_default();
         let mut run = Run {
@@ -138,6 +149,8 @@ impl ApplyContext<'_> {
             workflow,
             inputs: Arc::new(order.inputs),
             trigger: Arc::new(order.trigger),
+            outputs: BTreeMap::new(),
+            group: None,
             depth: order.depth,
             overlap: order.overlap.unwrap_or(OverlapPolicy::Allow),
             status: RunStatus::Queued,
@@ -187,6 +200,9 @@ impl ApplyContext<'_> {
 
     /// Starts the first steps of a run.
     pub(super) fn begin(&mut self, run: &mut Run) {
+        if self.wait_for_group(run) {
+            return;
+        }
         run.status = RunStatus::Running;
         run.reason = Reason::NONE;
         run.started_at = Some(self.stamp.at);
@@ -196,11 +212,16 @@ impl ApplyContext<'_> {
     /// Begins the oldest run that waits for its turn.
     pub(crate) fn next_run(&mut self, job: &JobId) {
         self.expire_old_runs(job);
+        self.continue_backfill(job);
         let active = self.state.runs.active_of(job);
         // Those before it have ended.
         let next = active.get_min().map(|number| RunId { job: job.clone(), number: *number });
-        let is_queued =
-            |id: &RunId| self.state.runs.get(id).is_some_and(|run| run.status == RunStatus::Queued);
+        let is_queued = |id: &RunId| {
+            self.state
+                .runs
+                .get(id)
+                .is_some_and(|run| run.status == RunStatus::Queued && !run.waits_for_group())
+        };
         if let Some(mut run) = next.filter(is_queued).and_then(|id| self.load_run(&id)) {
             self.begin(&mut run);
             self.store_run(run);

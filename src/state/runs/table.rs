@@ -6,15 +6,17 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::backfill::Backfill;
 use super::groups::group_max;
 use super::run::{Cell, Run, StepState};
+use super::run_groups::RunQueue;
 use super::triggers::{HookSecret, NextScheduled, TriggerIndex, TriggerKey};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, StepStatus};
 use crate::model::time::Timestamp;
-use crate::model::workflow::StepAction;
+use crate::model::workflow::{StepAction, TriggerEvent};
 use crate::state::time::{change_each, shift_all};
 
 /// A slot in a concurrency group: when it was requested, and the run, step and cell.
@@ -23,8 +25,8 @@ pub(super) type GroupSlot = (u64, RunId, u16, u32);
 /// Cells that wait for a node, as run and cell: by the version and the step.
 pub(super) type ReadyCells = OrdMap<(u64, u16), OrdSet<(u32, u32)>>;
 
-/// A step of a run that has started a job.
-pub(crate) type ParentStep = (RunId, u16);
+/// The run, step and cell that have started a job.
+pub(crate) type ParentStep = (RunId, u16, u32);
 
 /// A concurrency group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,6 +52,12 @@ pub struct WorkflowState {
     pub paused: bool,
     /// When its schedules are due, by the index of the trigger.
     pub planned: BTreeMap<u16, NextScheduled>,
+    /// Its current or last backfill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<Arc<Backfill>>,
+    /// The failed runs in a row of its triggers with `pause_after`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<(TriggerEvent, u32)>,
     /// The secret with which programs start runs.
     pub hook: Option<HookSecret>,
     /// Why a trigger could not start a run, if none has started since.
@@ -74,6 +82,7 @@ pub struct RunTable {
     /// When something is due; a step beyond the last one stands for the whole run.
     pub(super) timers: OrdSet<(Timestamp, RunId, u16, u32)>,
     pub(super) groups: OrdMap<(ProjectName, String), ConcurrencyGroup>,
+    pub(super) run_groups: OrdMap<(ProjectName, String), RunQueue>,
     pub(super) idle: OrdSet<IdleCell>,
     /// Steps that wait for a job that they have started, by its run or version.
     pub(super) parents: OrdMap<JobId, OrdMap<u64, OrdSet<ParentStep>>>,
@@ -300,6 +309,10 @@ impl RunTable {
             before.map(|timer| self.timers.remove(&timer));
             after.map(|timer| self.timers.insert(timer));
         }
+        if let Some(known) = run.group.as_ref().and_then(|_| self.all.get(&id)).cloned() {
+            self.index_run_group(&known, false);
+        }
+        self.index_run_group(&run, true);
         let ended = self.ended.entry(id.job.clone()).or_default();
         let active = self.active.entry(id.job.clone()).or_default();
         if run.active() {
@@ -417,7 +430,7 @@ impl RunTable {
         }
         if let Some((child, number)) = &state.child {
             let parents = self.parents.entry(child.clone()).or_default();
-            put(parents.entry(*number).or_default(), (id.clone(), step), is_there);
+            put(parents.entry(*number).or_default(), (id.clone(), step, cell), is_there);
             if parents.get(number).is_some_and(OrdSet::is_empty) {
                 parents.remove(number);
             }
@@ -432,6 +445,7 @@ impl RunTable {
         let Some(run) = self.all.remove(id) else { return };
         (0..).take(run.steps.len()).for_each(|step| self.unindex_cells(&run, step));
         self.count(&run, false);
+        self.index_run_group(&run, false);
         self.unnotified.remove(id);
         for numbers in [&mut self.active, &mut self.ended] {
             if let Some(numbers) = numbers.get_mut(&id.job) {
@@ -451,6 +465,7 @@ impl RunTable {
         if let Some(known) = from.workflow_state(job) {
             let saved = WorkflowState {
                 planned: BTreeMap::new(),
+                backfill: None,
                 refused: None,
                 missed: None,
                 ..(**known).clone()
@@ -468,6 +483,7 @@ impl RunTable {
             of_job.last = of_job.last.max(saved.last);
             if was_gone {
                 of_job.hook.clone_from(&saved.hook);
+                of_job.failures.clone_from(&saved.failures);
             }
         });
     }

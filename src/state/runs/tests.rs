@@ -1,8 +1,10 @@
 //! Runs in the state machine, with simulated nodes and agents.
 
+mod backfill;
 mod child_jobs;
 mod cleanup;
 mod conditions;
+mod patterns;
 mod results;
 mod traces;
 mod triggers;
@@ -59,6 +61,7 @@ impl Played {
         snapshot::write(&self.state, &mut bytes).unwrap();
         let again = snapshot::read(&mut bytes.as_slice()).unwrap();
         assert_eq!(indexes(&again.runs), indexes(&self.state.runs));
+        assert_eq!(again.runs.run_groups, self.state.runs.run_groups);
         assert_eq!(again.checksum(), self.state.checksum());
         applied
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::run_time::add_time;
 use super::start::RunRequest;
 use super::{Run, RunChange, RunVerb};
 use crate::model::access::Digest;
@@ -13,6 +14,7 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
+use crate::model::schedule::RunTime;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariableKey};
 use crate::model::work;
@@ -63,6 +65,11 @@ fn trigger_context(
 ) -> TriggerContext {
     let kind = [("kind".to_owned(), kind.into())];
     kind.into_iter().chain(more.into_iter().map(|(key, value)| (key.to_owned(), value))).collect()
+}
+
+/// The details of a time of a schedule.
+pub(super) fn scheduled_context(kind: &str, at: Timestamp) -> TriggerContext {
+    trigger_context(kind, [("at_ms", Value::Int(i64::try_from(at.0).unwrap_or(i64::MAX)))])
 }
 
 impl TriggerKey {
@@ -183,6 +190,9 @@ impl Change for RunChange {
     }
 
     fn format(&self) -> u32 {
+        if matches!(self, Self::DueInZone { .. } | Self::Backfill { .. }) {
+            return THIRD;
+        }
         if matches!(self, Self::Control { verb: RunVerb::CancelNow, .. }) { THIRD } else { SECOND }
     }
 
@@ -200,12 +210,15 @@ impl ApplyContext<'_> {
     pub(crate) fn change_runs(&mut self, change: &RunChange) -> Result<Reply, Rejected> {
         match change {
             RunChange::Start { job, inputs, trigger, by } => {
-                let (inputs, trigger, by) = (inputs.clone(), trigger.clone(), by.clone());
+                let (inputs, mut trigger, by) = (inputs.clone(), trigger.clone(), by.clone());
                 let is_webhook = trigger.get("kind") == Some(&TriggerEvent::Webhook.kind().into());
                 let known =
                     self.state.jobs.get(job).filter(|_| is_webhook && !self.state.is_format_2());
                 let overlap =
                     known.and_then(|job| Some(job.spec().workflow.as_ref()?.webhook()?.overlap));
+                if is_webhook {
+                    self.state.admit_trigger(job, &TriggerEvent::Webhook, &mut trigger)?;
+                }
                 let reply =
                     self.start_run(job, RunRequest { inputs, trigger, by, depth: 0, overlap })?;
                 if reply == (Reply::Run { number: None }) {
@@ -213,7 +226,12 @@ impl ApplyContext<'_> {
                 }
                 Ok(reply)
             }
+            RunChange::Backfill { job, plan, by } => self.start_backfill(job, plan, by),
             RunChange::Due { job, version, trigger, expected, times, next } => {
+                let times: Vec<_> = times.iter().copied().map(RunTime::utc).collect();
+                self.fire_schedule(job, *version, *trigger, *expected, &times, *next)
+            }
+            RunChange::DueInZone { job, version, trigger, expected, times, next } => {
                 self.fire_schedule(job, *version, *trigger, *expected, times, *next)
             }
             RunChange::Timers { up_to } => self.fire_timers(*up_to),
@@ -259,7 +277,7 @@ impl ApplyContext<'_> {
         version: u64,
         index: u16,
         expected: Option<Timestamp>,
-        times: &[Timestamp],
+        times: &[RunTime],
         next: Option<Timestamp>,
     ) -> Result<Reply, Rejected> {
         let refused = |why: &str| Err(Rejected::new(RejectedCode::Conflict, why));
@@ -285,6 +303,8 @@ impl ApplyContext<'_> {
             self.record_missed(id, at);
         }
         self.start_scheduled(id, version, index, times);
+        // Schedules are planned again after each pause of the workflow or its project.
+        self.continue_backfill(id);
         Ok(Reply::Done)
     }
 
@@ -300,7 +320,7 @@ impl ApplyContext<'_> {
         id: &JobId,
         version: u64,
         index: u16,
-        times: &[Timestamp],
+        times: &[RunTime],
     ) {
         let workflow =
             self.state.jobs.get(id).and_then(|job| job.spec_of(version).workflow.clone());
@@ -308,23 +328,44 @@ impl ApplyContext<'_> {
             workflow.as_ref().and_then(|workflow| workflow.triggers.get(usize::from(index)));
         let Some(trigger) = trigger else { return };
         let rest = |times| FollowUp::Scheduled { job: id.clone(), version, trigger: index, times };
-        self.for_each_bounded(times, rest, |change, at| {
-            let at = Value::Int(i64::try_from(at.0).unwrap_or(i64::MAX));
-            change.start_triggered(id, trigger, trigger_context("schedule", [("at_ms", at)]), 0);
+        self.for_each_bounded(times, rest, |change, time| {
+            let mut details = scheduled_context("schedule", time.at);
+            if !change.state.is_format_2() {
+                add_time(&mut details, *time);
+            }
+            change.start_triggered(id, trigger, details, 0);
         });
     }
 
-    /// Starts a run for a trigger. If it can't be, an event and the job's status say why, and a failed
-    /// run unless the job is not meant to run.
+    /// Starts a run for a trigger, unless that is paused.
     fn start_triggered(
         &mut self,
         id: &JobId,
         trigger: &Trigger,
-        trigger_details: TriggerContext,
+        mut details: TriggerContext,
         depth: u8,
     ) {
-        let scope =
-            TriggerScope { details: &trigger_details, is_format_2: self.state.is_format_2() };
+        if self.state.admit_trigger(id, &trigger.on, &mut details).is_err() {
+            return;
+        }
+        if !self.state.is_format_2() {
+            add_time(&mut details, RunTime::utc(self.stamp.at));
+        }
+        let by = details.get("kind").map(ToString::to_string).unwrap_or_default();
+        let overlap = Some(trigger.overlap);
+        let order = RunRequest { inputs: BTreeMap::new(), trigger: details, by, depth, overlap };
+        self.start_with_inputs(id, trigger, order);
+    }
+
+    /// Starts a run with the inputs of a trigger. If it can't be, an event and the job's status say
+    /// why, and a failed run unless the job is not meant to run.
+    pub(super) fn start_with_inputs(
+        &mut self,
+        id: &JobId,
+        trigger: &Trigger,
+        mut order: RunRequest,
+    ) {
+        let scope = TriggerScope { details: &order.trigger, is_format_2: self.state.is_format_2() };
         self.work.add(cost::ROW + work::of(&trigger.inputs));
         let inputs: Result<BTreeMap<_, _>, String> = self.metered(|_, meter| {
             let input = |(name, value): (&String, &Value)| {
@@ -333,11 +374,9 @@ impl ApplyContext<'_> {
             };
             trigger.inputs.iter().map(input).collect()
         });
-        let by = trigger_details.get("kind").map(ToString::to_string).unwrap_or_default();
-        let overlap = Some(trigger.overlap);
-        let order =
-            RunRequest { inputs: BTreeMap::new(), trigger: trigger_details, by, depth, overlap };
+        let given = std::mem::take(&mut order.inputs);
         let started = inputs
+            .map(|inputs| inputs.into_iter().chain(given).collect::<BTreeMap<_, _>>())
             .map_err(|why| Rejected::new(RejectedCode::Invalid, why))
             .and_then(|inputs| self.start_run(id, RunRequest { inputs, ..order.clone() }));
         let why = match started {
@@ -362,7 +401,7 @@ impl ApplyContext<'_> {
         self.emit_refusal(id, why);
     }
 
-    fn emit_refusal(&mut self, id: &JobId, message: Reason) {
+    pub(super) fn emit_refusal(&mut self, id: &JobId, message: Reason) {
         let change = RunEvent::Refused;
         self.emit(Event::RunChanged {
             job: id.clone(),

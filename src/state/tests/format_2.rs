@@ -75,6 +75,19 @@ pub(super) fn later_commands() -> Vec<Command> {
     vec![
         Command::ChangeProject { project: "shop".parse().unwrap(), change },
         Command::ChangeRules(Box::new(PolicyChange::Put(vec![policy.into()]))),
+        Command::ChangeRuns(Box::new(RunChange::Backfill {
+            job: "web".parse().unwrap(),
+            plan: Box::default(),
+            by: "ann".into(),
+        })),
+        Command::ChangeRuns(Box::new(RunChange::DueInZone {
+            job: "web".parse().unwrap(),
+            version: 1,
+            trigger: 0,
+            expected: None,
+            times: Vec::new(),
+            next: None,
+        })),
         Command::ChangeRuns(Box::new(RunChange::Control {
             of: RunSelection { project: "shop".parse().unwrap(), job: None, run: None },
             verb: RunVerb::CancelNow,

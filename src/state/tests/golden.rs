@@ -428,7 +428,7 @@ pub(super) fn read_golden(name: &str) -> Vec<u8> {
     std::fs::read(golden_path(name)).unwrap()
 }
 
-pub(super) fn golden(name: &str, bytes: &[u8]) {
+pub(crate) fn golden(name: &str, bytes: &[u8]) {
     let path = golden_path(name);
     if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -22,6 +22,7 @@ pub fn feed(data: &[u8]) {
     }
     let _ = text::fill_text(written, &scope);
     let _ = text::holds(written, &scope);
+    assert_ne!(orch::model::workflow::parse_cores(written), Ok(0));
     if let Ok((script, _)) = script::fill(written, &scope) {
         assert!(written.contains("mark") || !script.contains("mark"), "{script}");
     }

@@ -33,6 +33,7 @@ const WITHOUT: &[&str] = &[
 ];
 
 const FLOW: &str = "job: flow\ninputs: { key: { type: string } }\nsteps: { one: { command: ls } }\n\
+                    trigger: { every: 24h, until: 2024-12-31, inputs: { key: a } }\n\
                     on_failure: { webhook: 'https://chat.example/hush-url' }\n";
 
 /// Route, path, body (a text is sent as it is), and what the details contain.
@@ -76,6 +77,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("POST /v1/runs/{id}/answer", "flow.1", answer, "answers=key approved=true job=flow"),
         ("POST /v1/runs/control", "", json!({ "action": "cancel", "job": "flow" }), "action=cancel job=flow"),
         ("POST /v1/runs/{id}/retry", "flow.1", json!({ "from": "one" }), "from=one"),
+        ("POST /v1/runs/backfill", "", json!({ "job": "flow", "from": "2024-06-01", "until": "2024-06-01" }), "from=2024-06-01T00:00:00Z"),
         ("PUT /v1/rule-files/{name}", "own", json!("groups: []"), "file=own"),
         ("POST /v1/policies", "", json!(policy), "policies.shop/base.rules={\"labels\":[\"team\"]"),
         ("POST /v1/nodes/{name}/eligibility", "n1", json!({ "eligible": false }), "eligible=false node=n1"),

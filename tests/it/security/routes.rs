@@ -142,6 +142,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /v1/jobs/{name}/restart",
             "POST /v1/jobs/{name}/rollback",
             "POST /v1/runs",
+            "POST /v1/runs/backfill",
             "POST /v1/runs/control",
             "POST /v1/runs/{id}/answer",
             "POST /v1/runs/{id}/retry",

@@ -3,6 +3,7 @@
 
 mod artifacts;
 mod gates;
+mod patterns;
 mod results;
 mod steps;
 mod triggers;

@@ -22,9 +22,10 @@ pub(crate) fn describe(status: &RunStatus, output: &Output) -> String {
         text.push_str(&format!(": {}", printable(&row.message)));
     }
     text.push_str(&format!(
-        "\nversion {}, started by {}, created {} ago",
+        "\nversion {}, started by {}{}, created {} ago",
         row.version,
         row.trigger,
+        row.time.as_ref().map(|time| format!(" for {time}")).unwrap_or_default(),
         age(output.now, row.created_at)
     ));
     if let Some(from) = row.started_at {
@@ -36,9 +37,10 @@ pub(crate) fn describe(status: &RunStatus, output: &Output) -> String {
         ));
     }
     text.push('\n');
-    for (name, value) in &status.inputs {
+    let inputs = status.inputs.iter().map(|one| ("input", one));
+    for (kind, (name, value)) in inputs.chain(status.outputs.iter().map(|one| ("output", one))) {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        text.push_str(&format!("input {name} = {}\n", printable(&value)));
+        text.push_str(&format!("{kind} {name} = {}\n", printable(&value)));
     }
     text.push('\n');
     let rows = status.tree.iter().flat_map(|step| lines(step, status, output));

@@ -38,7 +38,7 @@
     <td><a href={runPath(row)}>{runName(row)}</a></td>
     <td><State run word={row.paused ? 'paused' : row.state} /></td>
     <td class="number">{row.steps_ended} of {row.steps}</td>
-    <td class="wide">{row.trigger}</td>
+    <td class="wide">{row.trigger}{row.time ? ` for ${row.time}` : ''}</td>
     <td class="number wide">{age(now.ms, row.created_at)} ago</td>
     <td class="number wide">{row.started_at ? span(row.started_at, end(row)) : '–'}</td>
     <td class="wide quiet" title={localTimes(row.message)}>{sentence(row)}</td>

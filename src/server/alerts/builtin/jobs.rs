@@ -277,13 +277,26 @@ pub(super) fn failed_runs(input: &RuleInput) -> Vec<Condition> {
             run.status == RunStatus::Succeeded
                 || (run.status == RunStatus::Failed && is_scheduled(run))
         })?;
-        (last.status == RunStatus::Failed).then(|| {
+        let is_paused = input.state.first_trigger_pause(id).is_some();
+        (last.status == RunStatus::Failed && !is_paused).then(|| {
             Condition::of_job(id).describe(
                 &format!("scheduled run {} has failed: {}", last.id, last.reason.sentence()),
                 "Fix the cause, then retry the run or start a new one",
                 &format!("orch runs status {}.{}", full_name(id), last.id.number),
             )
         })
+    })
+}
+
+pub(super) fn paused_triggers(input: &RuleInput) -> Vec<Condition> {
+    input.each_job(&|id, job| {
+        job.spec().workflow.as_ref()?;
+        let why = input.state.first_trigger_pause(id)?;
+        Some(Condition::of_job(id).describe(
+            &format!("{id}: {}", why.sentence()),
+            "Fix the cause, then start a run; its success resumes the trigger",
+            &format!("orch runs {}", full_name(id)),
+        ))
     })
 }
 

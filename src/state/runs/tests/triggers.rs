@@ -12,7 +12,7 @@ impl Played {
         self.apply(VariableChange::new((layer, path.parse().unwrap()), edit, None).into())
     }
 
-    fn put(&mut self, path: &str) {
+    pub(super) fn put(&mut self, path: &str) {
         self.edit(Layer::Project(ProjectName::default()), path, Some("1")).reply.unwrap();
     }
 
@@ -22,7 +22,7 @@ impl Played {
         self.change(RunChange::Start { job, inputs, trigger, by }).unwrap()
     }
 
-    fn outcomes(&self, job: &str) -> Vec<&'static str> {
+    pub(super) fn outcomes(&self, job: &str) -> Vec<&'static str> {
         self.state.runs.of(&job.parse().unwrap()).map(|run| run.status.as_str()).collect()
     }
 }

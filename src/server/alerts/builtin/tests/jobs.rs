@@ -162,6 +162,20 @@ fn a_deployment_that_waits_for_promotion_or_was_aborted_is_not_stuck() {
 }
 
 #[test]
+fn a_paused_trigger_replaces_the_alert_of_its_failed_runs() {
+    let mut s = service(&["n1"], "trigger: { every: 1h, pause_after: 2 }");
+    for _ in 0..2 {
+        s.quiet("TriggerPaused");
+        s.wait(3600);
+        s.crash(Failed, false);
+    }
+    assert!(s.fires("TriggerPaused").annotations["summary"].contains("after 2 failed runs"));
+    s.quiet("ScheduledRunFailed");
+    s.submit("v1", "trigger: { every: 1h }");
+    s.quiet("TriggerPaused");
+}
+
+#[test]
 fn a_later_success_resolves_failed_runs() {
     let mut s = service(&["n1"], "trigger: { every: 1h }");
     for number in 1..=2 {

@@ -1,0 +1,58 @@
+//! Starts backfills.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::change::{CONTROL, values};
+use crate::api::context::{Context, Indexed, project};
+use crate::api::error::Problem;
+use crate::api::extract::{IdempotencyKey, Params, SizedJsonBody};
+use crate::api::from_state::run;
+use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
+use crate::api::view::backfill::{BackfillStatus, StartBackfill};
+use crate::api::view::query::{ProjectWrite, WriteHeaders};
+use crate::model::name::{JobId, JobName};
+use crate::state::Command;
+use crate::state::runs::RunChange;
+
+pub(crate) const ROUTES: &[Route] = &[route!(start_backfill, Control, Job, Body)];
+
+/// Starts a run for each time of a workflow's schedules in a past range. `/v1/schedules` shows the
+/// progress.
+#[utoipa::path(
+    post, path = "/v1/runs/backfill", tag = "runs", params(ProjectWrite, WriteHeaders),
+    request_body = StartBackfill,
+    responses((status = 201, body = BackfillStatus)),
+)]
+pub(crate) async fn start_backfill(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+    SizedJsonBody(request, bytes): SizedJsonBody<StartBackfill>,
+) -> Result<(StatusCode, Indexed<BackfillStatus>), Problem> {
+    let StartBackfill { job, from, until, parallel, inputs } = request;
+    let name: JobName = job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
+    let job = JobId { project: project(query.project.as_deref())?, name };
+    caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
+    let view = context.newest().await?;
+    let known = view.state.job(&job).ok_or_else(|| Problem::not_found("job", &job))?;
+    let (workflow, now) = (known.spec().workflow.clone().unwrap_or_default(), context.clock.now());
+    let plan = move || {
+        workflow
+            .plan_backfill(
+                (from.as_str(), until.as_str()),
+                parallel.unwrap_or(1),
+                values(inputs)?,
+                now,
+            )
+            .map_err(|why| Problem::invalid(format!("backfill: {why}")))
+    };
+    let plan = Box::new(context.work.parse(bytes, plan).await??);
+    let change = RunChange::Backfill { job: job.clone(), plan, by: caller.name().to_owned() };
+    context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
+    let view = context.newest().await?;
+    let status = run::backfill(&view.state, &job).ok_or_else(|| Problem::not_found("job", &job))?;
+    Ok((StatusCode::CREATED, Indexed(view.applied_index, status)))
+}

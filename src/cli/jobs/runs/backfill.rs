@@ -1,0 +1,97 @@
+//! `orch runs start --backfill`: starts a backfill, and follows it until it ends.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use reqwest::Method;
+
+use super::{NameValue, values, write};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::name::JobId;
+use crate::output::note;
+use crate::view::backfill::{BackfillStatus, StartBackfill};
+use crate::view::query::ListRuns;
+use crate::view::run::ScheduleRow;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// `DAY..DAY`, or a single day. Servers read both in the zone of the schedule.
+#[derive(Debug, Clone)]
+pub(super) struct DayRange(String, String);
+
+impl FromStr for DayRange {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once("..").unwrap_or((text, text)) {
+            ("", _) | (_, "") => Err("use DAY..DAY, for example 2026-06-01..2026-06-30".to_owned()),
+            (from, until) => Ok(Self(from.to_owned(), until.to_owned())),
+        }
+    }
+}
+
+/// The exit code is 1 unless all runs succeed.
+pub(super) async fn run(
+    job: &JobId,
+    DayRange(from, until): DayRange,
+    parallel: Option<u32>,
+    inputs: Vec<NameValue>,
+    detach: bool,
+    context: &Context,
+) -> Outcome {
+    let request =
+        StartBackfill { job: job.name.to_string(), from, until, parallel, inputs: values(inputs) };
+    let call = ApiCall::new(Method::POST, ["runs", "backfill"]).query(&write(job));
+    let call = call.json(&request)?.hint("orch runs schedules");
+    let started: BackfillStatus = context.client.json(call).await?;
+    if detach {
+        context
+            .output
+            .value(&started, || format!("{}; see: orch status {job}", started.message))?;
+        return Ok(Exit::DONE);
+    }
+    let status = tokio::select! {
+        ended = wait_for_end(job, started, context) => ended?,
+        _ = tokio::signal::ctrl_c() => {
+            note(&format!("the backfill continues; end it with: orch runs cancel {job}"));
+            return Ok(Exit::INTERRUPTED);
+        }
+    };
+    context.output.value(&status, || {
+        let mut text = status.message.clone();
+        let repeat = |time: &String| format!("\n  try: orch runs start {job} --backfill {time}");
+        text.extend(status.failed_times.iter().map(repeat));
+        text
+    })?;
+    Ok(if status.state == "succeeded" { Exit::DONE } else { Exit::FAILED })
+}
+
+async fn wait_for_end(
+    job: &JobId,
+    mut status: BackfillStatus,
+    context: &Context,
+) -> Result<BackfillStatus, Failure> {
+    let (client, name) = (context.client.quietly(), job.name.to_string());
+    let query = ListRuns {
+        project: Some(job.project.to_string()),
+        job: Some(name.clone()),
+        ..ListRuns::default()
+    };
+    let (number, mut shown) = (status.number, String::new());
+    while status.state == "running" {
+        if shown != status.message {
+            note(&status.message);
+            shown.clone_from(&status.message);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let rows: Vec<ScheduleRow> = client.list(ApiCall::get(["schedules"]).query(&query)).await?;
+        let found = rows.into_iter().find(|row| row.job == name).and_then(|row| row.backfill);
+        status = found.filter(|one| one.number == number).ok_or_else(|| {
+            let why = "the job was stopped, or has no schedule or a newer backfill";
+            Failure::failed(format!("the result of the backfill is unknown: {why}"))
+                .hint(format!("orch runs {job}"))
+        })?;
+    }
+    Ok(status)
+}
