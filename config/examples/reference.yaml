@@ -303,6 +303,7 @@ steps:                         # a step has every key of a task, and these
       echo "rows=7" >> $ORCH_OUTPUT
     outputs: { rows: number }  # what later steps read; or a list of names, for texts
     artifacts: [out/]          # files for the steps that need it
+    cache: { for: 7d }         # use the result of an equal step up to this age; true: 30d [false]
     heartbeat: 5m              # longer without output or a touched $ORCH_HEARTBEAT, and it has failed
                                # [never]
     timeout: 1h                # longest time of one attempt [none]

@@ -16,10 +16,7 @@ use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ImageUpdate, Resolv
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
-use crate::rpc;
-use crate::rpc::v1::SessionRequest;
-use crate::rpc::v1::session_frame::Frame;
-use crate::rpc::v1::session_request::Kind;
+use crate::server::look_up_image;
 use crate::state::{Job, State, format};
 
 /// Number of concurrent queries per request.
@@ -97,20 +94,8 @@ impl NodeQuery {
     }
 
     async fn send(&self, context: &Context) -> Result<ImageLookup, String> {
-        let query = rpc::pack(&self.query).map_err(|error| error.to_string())?;
-        let request = SessionRequest {
-            node: self.node.to_string(),
-            alloc: self.alloc.map_or(0, |alloc| alloc.0),
-            task: String::new(),
-            kind: Some(Kind::Image(query.into())),
-        };
-        let mut session =
-            context.agents.open_session(request).await.map_err(|error| error.to_string())?;
-        match session.from.recv().await.and_then(|frame| frame.frame) {
-            Some(Frame::Stdout(bytes)) => rpc::unpack(&bytes).map_err(|error| error.to_string()),
-            Some(Frame::Error(error)) => Err(error.message),
-            _ => Err("no response from its agent".to_owned()),
-        }
+        let open = |request| context.agents.open_session(request);
+        look_up_image(open, &self.node, self.alloc, &self.query).await
     }
 }
 

@@ -6,6 +6,8 @@
 
 pub mod bundle;
 pub mod checksum;
+pub mod chunks;
+pub mod content;
 pub mod fetched;
 pub mod index;
 pub mod pattern;

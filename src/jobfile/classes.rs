@@ -147,6 +147,8 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("steps", "allow_failure", Harmless),
     ("job", "outputs concurrency", Harmless),
     ("steps.retry", "attempts delay on", Harmless),
+    ("steps", "cache", Harmless),
+    ("steps.cache", "for", Harmless),
     ("steps.concurrency", "group max", Harmless),
     ("trigger", "cron every from until zone splay missed event job variable webhook inputs overlap pause_after", Harmless),
     ("inputs", "type default choices", Harmless),

@@ -132,6 +132,7 @@ pub(super) const STEP: &[Key] = &[
         "names that it writes to $ORCH_OUTPUT as NAME=VALUE: a list, or a map to their types",
     ),
     key("artifacts", "files for the steps that need it, relative to the working directory"),
+    key("cache", "use the result of an equal step instead of running: true, or { for }"),
     key("concurrency", "a group whose steps don't run at once: a name, or { group, max }"),
     key("placement", "which nodes are used [default: placement of the job]"),
     key("job", "starts another job of the project, and waits until it is done"),
@@ -189,6 +190,9 @@ pub(super) const RETRY: &[Key] = &[
     key("delay", "delay before each: 10s, or 5s..5m to double [default: 1s..5m]"),
     key("on", "only after these failures: exit, oom, timeout, stall, start [default: all]"),
 ];
+
+/// Keys of `cache`.
+pub(super) const CACHE: &[Key] = &[key("for", "the maximum age of a result [default: 30d]")];
 
 /// Keys of `concurrency`.
 pub(super) const CONCURRENCY: &[Key] = &[
@@ -722,6 +726,7 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("expose.auth.basic", expose::BASIC),
         ("steps", STEP),
         ("steps.retry", RETRY),
+        ("steps.cache", CACHE),
         ("steps.concurrency", CONCURRENCY),
         ("trigger", TRIGGER),
         ("inputs", INPUT),

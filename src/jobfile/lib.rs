@@ -15,6 +15,7 @@ mod alert;
 mod artifacts;
 mod autoscale;
 mod budget;
+mod cache;
 mod checks;
 mod classes;
 mod container;

@@ -96,6 +96,7 @@ pub(super) fn plain(
             resources: BTreeMap::new(),
             outputs: BTreeMap::new(),
             artifacts: Vec::new(),
+            cache: None,
             heartbeat: None,
         })),
     })
@@ -120,6 +121,7 @@ fn step(
     }
     if gate.is_some() || job.is_some() {
         let kind = "steps that run a task";
+        only(&["cache"], kind, report);
         only(&TASK_ONLY, kind, report);
         only(&["concurrency", "placement"], kind, report);
         only(&keys::names(&keys::TASK).collect::<Vec<_>>(), kind, report);
@@ -428,6 +430,7 @@ fn run_task(
     let mut spec = context.job(vec![task]);
     spec.placement = placement.unwrap_or(spec.placement);
     Some(TaskStep {
+        cache: crate::cache::read(fields, &spec.tasks, report),
         spec: spec.into(),
         run: script,
         resources,

@@ -51,6 +51,7 @@ pub const PAGES: &[Page] = pages![
     "deployments"
     "images"
     "workflows"
+    "step-cache"
     "configuration"
     "secrets"
     "projects"

@@ -2,6 +2,7 @@
 //! describes one execution.
 
 mod backfill;
+mod cache;
 mod fill;
 mod order;
 mod resources;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::backfill::BackfillPlan;
+pub use self::cache::{CacheKeyPart, CacheMiss, StepCache};
 pub use self::order::StepAncestors;
 pub use self::resources::parse_cores;
 pub use self::trigger::{JobEvent, OverlapPolicy, Trigger, TriggerEvent};
@@ -442,6 +444,9 @@ pub struct TaskStep {
     /// Files that are passed to dependent steps; relative to the working directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub artifacts: Vec<String>,
+    /// With it, the result of an equal step is used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<StepCache>,
     /// An attempt fails after this long without a heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Millis>,
@@ -566,6 +571,7 @@ impl Workflow {
             || (self.reads_time || self.concurrency.is_some() || !self.outputs.is_empty())
             || self.steps.iter().any(|step| step.allow_failure || step.repeats_job())
             || self.triggers.iter().any(|trigger| trigger.pause_after.is_some())
+            || self.steps.iter().any(|step| step.cache().is_some())
             || needs.any(|need| need.until == RequiredOutcome::Passed || need.accepts_skip)
             || self.schedules().any(|(.., schedule)| schedule.needs_format_3())
     }

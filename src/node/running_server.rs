@@ -167,6 +167,12 @@ impl Server {
             .start(&supervisor)
             .map_err(NodeError::Audit)?;
         let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
+        supervisor.spawn(server::CacheLookups {
+            consensus: consensus.clone(),
+            files: files.clone(),
+            agents: handle.clone(),
+            metrics: metrics.clone(),
+        });
         measurements::export_disk(&data_dir, &gauges);
         let store = measurements::open(&data_dir, part.history_size, &clock).await;
         let (history, measurements) = server::MetricsStore::start(

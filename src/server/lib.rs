@@ -37,6 +37,7 @@ pub mod secrets;
 mod traces;
 
 pub use self::access::admission::AdmissionService;
+pub use self::agents::images::look_up_image;
 pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};
 pub use self::agents::usage::{AgentUsage, NodeInfo};
@@ -50,5 +51,6 @@ pub use self::measurements::MetricsStore;
 pub use self::proxy::access_log::AccessLogStreams;
 pub use self::proxy::service::{ProxyReports, ProxyService};
 pub use self::queries::{MetricsQueryError, MetricsReader};
+pub use self::runs::cache::CacheLookups;
 pub use self::runs::webhooks::Webhooks;
 pub use self::traces::{TraceSpan, Tracer};

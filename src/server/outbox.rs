@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 pub(crate) use self::sender::OutboxSender;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{ControllerResult, RunContext};
-use crate::state::{Command, State};
+use crate::state::{Command, Reply, State};
 
 /// The delay after a result could not be written.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -39,6 +39,9 @@ pub(crate) trait Outbox: Sync {
         key: &Self::Key,
         input: Self::Input,
     ) -> impl Future<Output = Option<Command>> + Send;
+
+    /// Gets the reply to that command.
+    fn recorded(&self, _: &Reply) {}
 }
 
 /// The loop of a controller on the leader.
@@ -76,7 +79,10 @@ async fn call_and_record<O: Outbox>(
     let Some(command) = outbox.call(&key, input).await else { return key };
     match consensus.propose(command.into()).await {
         // It is no longer pending when this returns.
-        Ok(done) => drop(consensus.views().wait_for(|view| view.applied_index >= done.index).await),
+        Ok(done) => {
+            outbox.recorded(&done.reply);
+            drop(consensus.views().wait_for(|view| view.applied_index >= done.index).await);
+        }
         Err(error) => {
             context.failed(format!("can't record the call for {}: {error}", O::subject(&key)));
             tokio::time::sleep(RETRY_DELAY).await;

@@ -17,6 +17,7 @@ pub mod autoscale;
 pub mod artifact;
 pub mod audit;
 pub mod backfill;
+pub mod cache;
 pub mod checks;
 pub mod deployment;
 pub mod endpoint;

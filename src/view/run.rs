@@ -7,6 +7,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::backfill::BackfillStatus;
+use super::cache::CacheStatus;
 use super::time::Time;
 
 /// A run in a list.
@@ -146,6 +147,9 @@ pub struct CellRow {
     /// Its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// The outcome of its lookup, if its step has `cache`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<CacheStatus>,
     /// The job or run that it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
@@ -195,6 +199,9 @@ pub struct LedgerRow {
 pub struct StartRun {
     /// The workflow.
     pub job: String,
+    /// Cached steps run too, also those of the workflows that it starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_cache: bool,
     /// Values for its inputs.
     #[serde(default)]
     #[schema(value_type = Object)]

@@ -1,11 +1,10 @@
 //! Reads the artifacts of a task that has exited into one archive.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufReader, Read};
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -15,6 +14,7 @@ use super::step::blocking;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{ExecOutput, Runtime, RuntimeError};
 use crate::archive::bundle::TarBundle;
+use crate::archive::chunks::ChunkReader;
 use crate::archive::pattern::{Match, PathPattern};
 use crate::env::Offload;
 use crate::limits::SESSION_QUEUE_MAX;
@@ -145,9 +145,9 @@ impl ArtifactCollector<'_> {
         let writer = writer.map_err(RuntimeError::Failed)?;
         let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
         let (feed, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
-        let repack = self.offload.consume(chunks, move |chunks| {
-            root.repack(ChunkReader { chunks, rest: Bytes::new() }, writer)
-        });
+        let repack = self
+            .offload
+            .consume(chunks, move |chunks| root.repack(ChunkReader::new(chunks), writer));
         let repack = async { repack.await.map_err(|error| error.to_string())? };
         let forward = async move {
             while let Some(piece) = timeout(STALL_TIMEOUT, pieces.recv()).await.map_err(|_| {
@@ -228,24 +228,6 @@ fn fewer_reads(paths: Vec<PathBuf>, work: &Path) -> Vec<PathBuf> {
         }
     }
     roots
-}
-
-/// Reads the bytes of consecutive chunks.
-struct ChunkReader<'a> {
-    chunks: &'a mut dyn Iterator<Item = Bytes>,
-    rest: Bytes,
-}
-
-impl Read for ChunkReader<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.rest.is_empty() {
-            let Some(chunk) = self.chunks.next() else { return Ok(0) };
-            self.rest = chunk;
-        }
-        let count = self.rest.len().min(into.len());
-        self.rest.copy_to_slice(&mut into[..count]);
-        Ok(count)
-    }
 }
 
 #[cfg(test)]

@@ -207,6 +207,7 @@ impl AuditDetails for RunChange {
             Self::DueInZone { .. } => Value::Null,
             Self::Retry { run, from, .. } => with(job(&run.job), json!({ "from": from })),
             Self::Hook { job: id, .. } => job(id),
+            Self::Cache(_) => Value::Null,
             Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } => Value::Null,
         }
     }

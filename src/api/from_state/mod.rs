@@ -1,6 +1,7 @@
 //! Converts the state to the API's JSON types, with pure functions.
 
 pub(super) mod allocation;
+mod cache;
 pub(super) mod deployment;
 pub(super) mod diff;
 mod drain;

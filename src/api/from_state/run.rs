@@ -132,6 +132,11 @@ fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cel
             let command = format!("orch runs resume {}", run.id);
             Message::with_command("the run is paused".to_owned(), "continue it with: ", command)
         }
+        (StepStatus::Queued, _)
+            if cell.awaits_cache() && state.inactive_block(project).is_none() =>
+        {
+            Message::plain(super::cache::wait_message(state, cell))
+        }
         (StepStatus::Queued, action) => Message::plain(match (&cell.group, action) {
             (Some((group, _)), _) if !cell.has_place => {
                 let inside = state.runs().slot_holders(project, group);
@@ -272,6 +277,7 @@ fn step_row(
                 reason_code: message.code,
                 summary: message.summary,
                 attempt: cell.attempt,
+                cache: super::cache::status(cell),
                 allocation: alloc.map(|alloc| alloc.to_string()),
                 node: alloc
                     .and_then(|alloc| state.alloc(alloc))

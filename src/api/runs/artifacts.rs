@@ -54,7 +54,7 @@ struct ArtifactSource {
 
 impl ArtifactSource {
     fn new(key: (usize, u32), step: &Step, cell: &Cell) -> Option<Self> {
-        let alloc = *cell.allocs.first().filter(|_| cell.status != StepStatus::Running)?;
+        let alloc = cell.artifacts_id().filter(|_| cell.status != StepStatus::Running)?;
         let number = (!step.matrix.is_empty()).then_some(key.1);
         Some(Self {
             key,

@@ -24,7 +24,7 @@ use crate::model::access::{self, Permission, Role};
 use crate::model::expression::Value;
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
-use crate::model::workflow::{GateCondition, StepAction};
+use crate::model::workflow::{GateCondition, StepAction, StepCache};
 use crate::state::format::THIRD;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
 use crate::state::{Command, Reply};
@@ -84,7 +84,11 @@ pub(crate) async fn start_run(
         ask.job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
     let job = JobId { project: project(query.project.as_deref())?, name };
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
-    let trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
+    let mut trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
+    // Below that format, no step is cached.
+    if ask.no_cache && context.newest().await?.state.format() >= THIRD {
+        trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
+    }
     let inputs = context.work.parse(bytes, move || values(ask.inputs)).await??;
     let row = start(&context, key, job, inputs, trigger, caller.name().to_owned()).await?;
     Ok((StatusCode::CREATED, row.ok_or_else(|| Problem::internal("the run was not started"))?))

@@ -15,6 +15,7 @@ use crate::model::schedule::RunTime;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::BackfillPlan;
 use crate::state::Command;
+use crate::state::runs::cache::CacheLookup;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
 
 pub(super) const CASES: &[Case] = &[
@@ -76,6 +77,19 @@ pub(super) const CASES: &[Case] = &[
             "{{ job: web, inputs: {{ {inputs} }}, steps: {{ {steps} }} }}"
         )))]);
         vec![start("web")]
+    }),
+    case("look up 100 cached cells of 100 KB", |cluster| {
+        let environment = joined(cluster.size(100), ", ", |key| {
+            format!("K{key}: '{}${{{{ matrix.i }}}}'", "x".repeat(1000))
+        });
+        let keys = "matrix: { i: '${{ 100 }}' }, command: x, cache: true";
+        let step = format!("{keys}, environment: {{ {environment} }}");
+        cluster.apply([workflow("web", 1, &step), start("web")]);
+        let lookup = cluster.state.cache_query(&(first("web"), 0)).map(|query| {
+            let cells = query.cells.iter().map(|cell| (*cell, None)).collect();
+            CacheLookup { run: first("web"), step: 0, files: query.files(&[]), cells }
+        });
+        lookup.map(RunChange::Cache).map(change).into_iter().collect()
     }),
     case("cancel a run of 100,000 cells", |cluster| {
         large_run(cluster);

@@ -62,6 +62,9 @@ pub(crate) struct RunArgs {
     /// A value for an input of the workflow; repeat for more
     #[arg(long = "input", short = 'i', value_name = "NAME=VALUE")]
     inputs: Vec<NameValue>,
+    /// Run the cached steps of the workflow too
+    #[arg(long, conflicts_with = "dry_run")]
+    no_cache: bool,
     /// Don't wait until the jobs are up
     #[arg(long, short)]
     detach: bool,
@@ -108,6 +111,15 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     let with_inputs = files.iter().flat_map(|file| &file.jobs).filter(|job| job.workflow.is_some());
     if !args.inputs.is_empty() && with_inputs.count() != 1 {
         return Err(Failure::usage("--input needs one workflow in the files"));
+    }
+    let starts_run = files
+        .iter()
+        .flat_map(|file| &file.jobs)
+        .any(|job| job.workflow.as_ref().is_some_and(|workflow| workflow.triggers.is_empty()));
+    if args.no_cache && !starts_run {
+        return Err(Failure::usage(
+            "--no-cache needs a workflow without a trigger; use orch runs start JOB --no-cache",
+        ));
     }
     // A run that can't start is no reason to change jobs.
     for workflow in files.iter().flat_map(|file| &file.jobs).filter_map(|job| job.workflow.as_ref())
@@ -199,7 +211,7 @@ async fn start(
     args: &RunArgs,
     context: &Context,
 ) -> Result<(SubmitResult, Exit), Failure> {
-    let run = runs::start(id, args.inputs.clone(), context).await?.run;
+    let run = runs::start(id, args.inputs.clone(), args.no_cache, context).await?.run;
     let row = |state: &str| SubmitResult { run: Some(run), ..SubmitResult::new(job, state) };
     if args.detach {
         return Ok((row("submitted"), Exit::DONE));

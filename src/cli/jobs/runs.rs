@@ -83,6 +83,9 @@ The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
         /// A value for an input; repeat for more
         #[arg(long = "input", short = 'i', value_name = "NAME=VALUE")]
         inputs: Vec<NameValue>,
+        /// Run cached steps too
+        #[arg(long)]
+        no_cache: bool,
         /// Don't follow it
         #[arg(long, short)]
         detach: bool,
@@ -259,11 +262,11 @@ pub(crate) async fn run(args: RunsArgs, context: &Context) -> Outcome {
     let output = &context.output;
     match args.verb {
         None => list(args.job.as_ref(), &args.project, args.active, context).await,
-        Some(RunsVerb::Start { job, project, backfill: Some(days), parallel, inputs, detach }) => {
+        Some(RunsVerb::Start { job, project, backfill: Some(days), parallel, inputs, detach, .. }) => {
             backfill::run(&job.id(&project)?, days, parallel, inputs, detach, context).await
         }
-        Some(RunsVerb::Start { job, project, inputs, detach, .. }) => {
-            let row = start(&job.id(&project)?, inputs, context).await?;
+        Some(RunsVerb::Start { job, project, inputs, no_cache, detach, .. }) => {
+            let row = start(&job.id(&project)?, inputs, no_cache, context).await?;
             report_started(&row, detach, context).await
         }
         Some(RunsVerb::Status { of, wait, artifacts, to }) => {
@@ -350,9 +353,10 @@ pub(crate) fn cells(row: &RunRow, output: &Output) -> Vec<Cell> {
 pub(crate) async fn start(
     job: &JobId,
     inputs: Vec<NameValue>,
+    no_cache: bool,
     context: &Context,
 ) -> Result<RunRow, Failure> {
-    let ask = StartRun { job: job.name.to_string(), inputs: values(inputs) };
+    let ask = StartRun { job: job.name.to_string(), no_cache, inputs: values(inputs) };
     let call = ApiCall::new(Method::POST, ["runs"]).query(&write(job)).json(&ask)?;
     context.client.json(call.hint("orch status")).await
 }

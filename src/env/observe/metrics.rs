@@ -78,6 +78,8 @@ pub struct MetricValues {
     pub zk_migration_sessions: IntGaugeVec,
     /// Commands applied, by kind.
     pub commands_applied: IntCounterVec,
+    /// Cells of cached steps that took an earlier result.
+    pub step_cache_hits: IntCounter,
     /// Duration of one planner pass.
     pub planner_pass_seconds: Histogram,
     /// Replicas that can't be placed, by reason.
@@ -263,6 +265,10 @@ impl Metrics {
                 "orch_commands_applied_total",
                 "Commands applied to the state, by name",
                 &["command"],
+            )?,
+            step_cache_hits: counter(
+                "orch_step_cache_hits_total",
+                "Steps and cells that took a cached result while this server was the leader",
             )?,
             planner_pass_seconds: histogram(
                 "orch_scheduler_decision_seconds",

@@ -176,6 +176,9 @@ fn run(map: &mut Map<String, Value>, step: &TaskStep) {
         map.entry("resources").or_insert(Value::Null)[key] = json!(amount);
     }
     put_unless_empty(map, "artifacts", json!(step.artifacts));
+    if let Some(cache) = step.cache {
+        put(map, "cache", json!({ "for": duration(cache.max_age) }));
+    }
     put_unless_empty(map, "heartbeat", step.heartbeat.map_or(Value::Null, duration));
 }
 

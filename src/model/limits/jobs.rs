@@ -153,6 +153,10 @@ pub const CONCURRENCY_GROUP_BYTES_MAX: usize = 256;
 pub const RUNS_ACTIVE_MAX: usize = 100_000;
 /// Ended runs that are kept of each workflow.
 pub const RUNS_KEPT_PER_JOB: usize = 100;
+/// Files that a cached step gets from one other step or cell; with more, it always runs.
+pub const CACHE_FILES_MAX: usize = 500_000;
+/// Cells of a cached step that are looked up in one command. Internal.
+pub const CACHE_LOOKUP_CELLS_MAX: usize = 100;
 /// Entries that are kept of the ledger of a run.
 pub const LEDGER_ENTRIES_MAX: usize = 100_000;
 /// Runs that follow from one request in a cluster of format 2.

@@ -51,6 +51,16 @@ pub struct ArtifactReader {
 }
 
 impl ArtifactStore {
+    /// Where a file of a run is stored: that of a cache hit is with the run that has produced it.
+    pub(super) fn origin_of(&self, id: FileId) -> FileId {
+        if id.kind != ARTIFACTS {
+            return id;
+        }
+        let state = self.consensus.views().borrow().state.clone();
+        let (run, alloc) = state.runs().cache().origin_of(id.run, id.alloc);
+        FileId { run, alloc, kind: ARTIFACTS }
+    }
+
     /// Begins a request that reads artifacts.
     pub fn reader(&self, run: RunId) -> ArtifactReader {
         ArtifactReader { files: self.clone(), run, peers: PeerClient::all(&self.consensus) }
@@ -86,7 +96,7 @@ impl ArtifactReader {
     }
 
     fn id(&self, alloc: AllocId) -> FileId {
-        FileId { run: self.run.clone(), alloc, kind: ARTIFACTS }
+        self.files.origin_of(FileId { run: self.run.clone(), alloc, kind: ARTIFACTS })
     }
 
     /// Tries this server, then the others in the order in which they report a copy.

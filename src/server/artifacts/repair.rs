@@ -54,7 +54,9 @@ impl Controller for ArtifactRepair {
             let view = timeout(READ_TIMEOUT, consensus.read(Consistency::Linearizable)).await;
             let state = view.ok().and_then(Result::ok).map(|view| view.state);
             let is_known = move |run: &RunId| {
-                state.as_ref().is_none_or(|state| state.runs().get(run).is_some())
+                state.as_ref().is_none_or(|state| {
+                    state.runs().get(run).is_some() || state.runs().cache().needs_files_of(run)
+                })
             };
             let (sweeping, now, began) =
                 (store.clone(), consensus.env().clock.now(), Instant::now());

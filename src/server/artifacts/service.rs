@@ -78,6 +78,7 @@ impl v1::files_server::Files for ArtifactStore {
         let file = file.ok_or_else(|| Status::invalid_argument("no file is named"))?;
         // Only those of the same run: an agent reads no others.
         let id = FileId::new(self.run_of(AllocId(for_alloc), caller.as_ref()).await?, &file)?;
+        let id = self.origin_of(id);
         let source = CopySource::open(&self.store, &id).await.map_err(|mut error| {
             if error.code() == Code::NotFound && self.was_never_stored(&id) {
                 error.metadata_mut().insert(NEVER_STORED, 1.into());

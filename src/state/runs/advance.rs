@@ -246,6 +246,7 @@ impl ApplyContext<'_> {
         });
         let known = run.cell(index, cell).map(|cell| (**cell).clone()).unwrap_or_default();
         let mut state = Cell { status: StepStatus::Queued, since: self.stamp.at, ..known };
+        state.cache = step.cache().map(|_| Arc::default());
         match group.transpose() {
             Ok(None) => {}
             Ok(Some(name)) => {
@@ -431,6 +432,8 @@ impl ApplyContext<'_> {
         let Some(run) = self.state.runs.all.get(id).cloned() else { return };
         self.work.add(2 * cost::ROW);
         self.work.add_each(run.size() + run.ledger.len(), cost::LOOKUP);
+        self.work
+            .add_each((0..run.steps.len()).map(|step| run.cached_cells(step)).sum(), cost::ROW);
         let cells = run.steps.iter().flat_map(|step| step.cells.values());
         let allocs: Vec<_> = cells.flat_map(|cell| cell.allocs.iter().copied()).collect();
         for alloc in allocs {
@@ -450,6 +453,7 @@ impl ApplyContext<'_> {
     pub(super) fn reset_step(&mut self, run: &mut Run, index: u16) {
         let before = run.steps[usize::from(index)].clone();
         self.work.add_each(1 + before.total as usize, cost::LOOKUP);
+        self.work.add_each(run.cached_cells(index.into()), cost::ROW);
         self.state.runs.unindex_cells(run, index);
         run.matrix_cells = run.matrix_cells.saturating_sub(before.size());
         run.steps[usize::from(index)] = Arc::new(StepState {

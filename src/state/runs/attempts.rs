@@ -54,7 +54,7 @@ impl ApplyContext<'_> {
     ) -> Option<AllocId> {
         let id = RunId { job: row.job.clone(), number: row.index };
         let known = self.state.runs.all.get(&id)?;
-        let state = known.cell(step, cell)?;
+        let state = known.cell(step, cell).filter(|cell| !cell.awaits_cache())?;
         let may_run = state.group.is_none() || state.has_place;
         if state.status != StepStatus::Queued || !may_run || known.paused || known.stops(step) {
             return None;
@@ -63,6 +63,14 @@ impl ApplyContext<'_> {
         let workflow = known.workflow.clone();
         let of_step = workflow.steps.get(usize::from(step))?;
         let StepAction::Task(task) = &of_step.action else { return None };
+        if task.cache.is_some() {
+            let mut run = self.load_run(&id)?;
+            let waits = self.returns_to_cache(&mut run, (step, cell));
+            self.store_run(run);
+            if waits {
+                return None;
+            }
+        }
         let node = self.state.nodes.get(&row.node)?.clone();
         if !node.is_schedulable() {
             return None;
@@ -101,7 +109,7 @@ impl ApplyContext<'_> {
         let last = self.state.newest_of(&row.job).next().and_then(|alloc| alloc.own_spec.as_ref());
         let spec = last.filter(|last| **last == spec).cloned().unwrap_or(spec);
         let earlier = run.cell(step, cell).cloned().unwrap_or_default();
-        let (files, optional_files) = self.files_for(&run, step);
+        let (files, optional_files) = self.state.files_for(&run, step, &self.work);
         let attempt = StepAttempt {
             step,
             name: of_step.name.clone(),
@@ -273,6 +281,7 @@ impl ApplyContext<'_> {
             Ok(outputs) => {
                 let remark = undeclared_output(alloc, &outputs).filter(|_| !is_format_2);
                 self.change_cell(&mut run, step, cell, |cell| cell.outputs = outputs);
+                self.keep_result(&mut run, (step, cell), alloc);
                 self.end_cell(
                     &mut run,
                     step,

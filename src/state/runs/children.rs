@@ -18,7 +18,7 @@ use crate::model::reason::Reason;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
-use crate::model::workflow::{JobStep, StepAction, StepFailure};
+use crate::model::workflow::{JobStep, StepAction, StepCache, StepFailure};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
@@ -383,13 +383,15 @@ impl ApplyContext<'_> {
                 ("kind".to_owned(), "run".into()),
                 ("run".to_owned(), Value::Text(run.id.to_string())),
             ];
+            let bypass = run.trigger.get_key_value(StepCache::BYPASS);
+            let bypass = bypass.map(|(name, value)| (name.clone(), value.clone()));
             let by = run.id.to_string();
             let order = RunRequest {
                 inputs: set,
                 trigger: trigger
                     .into_iter()
                     .chain(run.time_fields())
-                    .chain(run.held_groups())
+                    .chain(run.held_groups()).chain(bypass)
                     .collect(),
                 by,
                 depth: run.depth + 1,

@@ -2,27 +2,28 @@
 
 use super::Run;
 use crate::model::run::{StepArtifacts, StepStatus};
+use crate::model::work::WorkMeter;
 use crate::model::workflow::{StepAction, StepAncestors, Workflow};
-use crate::state::apply::ApplyContext;
-use crate::state::cost;
+use crate::state::{State, cost};
 
 /// Maximum number of steps that [`Files::replaces`] names, so that an assignment stays small.
 const REPLACED_STEPS: usize = 16;
 
-impl ApplyContext<'_> {
+impl State {
     /// The files of the cells that a step needs: of those that have succeeded, and of the others.
     pub(super) fn files_for(
         &self,
         run: &Run,
         step: u16,
+        work: &WorkMeter,
     ) -> (Vec<StepArtifacts>, Vec<StepArtifacts>) {
-        let (workflow, is_format_2) = (&run.workflow, self.state.is_format_2());
-        let sources = self.sources(workflow, step);
+        let (workflow, is_format_2) = (&run.workflow, self.is_format_2());
+        let sources = Self::artifact_sources(workflow, step, work);
         let shares_dir = |index: &u16| workflow.steps[usize::from(*index)].matrix.is_empty();
         let in_one_dir: Vec<u16> = sources.iter().copied().filter(shares_dir).collect();
         let order = (in_one_dir.len() > 1 && !is_format_2).then(|| {
             let needs = workflow.steps.iter().map(|step| 1 + step.needs.len()).sum::<usize>();
-            self.work.add_each(needs + in_one_dir.len().pow(2) / 8, cost::SCAN);
+            work.add_each(needs + in_one_dir.len().pow(2) / 8, cost::SCAN);
             workflow.order()
         });
         let name = |index: u16| workflow.steps[usize::from(index)].name.clone();
@@ -34,9 +35,9 @@ impl ApplyContext<'_> {
             };
             let replaces = order.as_ref().filter(|_| shares_dir(&index)).map(replaced);
             let cells = &run.steps[usize::from(index)].cells;
-            self.work.add_each(cells.len(), cost::LOOKUP);
+            work.add_each(cells.len(), cost::LOOKUP);
             for (number, cell) in cells {
-                let Some(from) = cell.allocs.first().copied() else { continue };
+                let Some(from) = cell.artifacts_id() else { continue };
                 let list = match cell.status {
                     StepStatus::Succeeded => &mut files,
                     _ if is_format_2 => continue,
@@ -60,13 +61,13 @@ impl ApplyContext<'_> {
     }
 
     /// The steps with artifacts that a step needs. Gates have none, and pass on those before them.
-    fn sources(&self, workflow: &Workflow, step: u16) -> Vec<u16> {
+    fn artifact_sources(workflow: &Workflow, step: u16, work: &WorkMeter) -> Vec<u16> {
         let needs =
             |step: u16| workflow.steps[usize::from(step)].needs.iter().map(|need| need.step);
         let mut next: Vec<u16> = needs(step).collect();
         let (mut seen, mut found) = (vec![false; workflow.steps.len()], Vec::new());
         while let Some(index) = next.pop() {
-            self.work.add(cost::SCAN);
+            work.add(cost::SCAN);
             if std::mem::replace(&mut seen[usize::from(index)], true) {
                 continue;
             }

@@ -8,6 +8,7 @@ mod advance;
 mod attempts;
 mod backfill;
 mod bounds;
+pub mod cache;
 mod cancel;
 mod check_job;
 mod children;
@@ -143,6 +144,8 @@ pub enum RunChange {
     },
     /// Starts a backfill.
     Backfill { job: JobId, plan: Box<BackfillPlan>, by: String },
+    /// Looks up cells of a cached step.
+    Cache(cache::CacheLookup),
 }
 
 impl RunChange {
@@ -154,7 +157,7 @@ impl RunChange {
             Self::DueInZone { .. } => None,
             Self::Answer { run, .. } | Self::Retry { run, .. } => Some(&run.job.project),
             Self::Control { of, .. } => Some(&of.project),
-            Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } => None,
+            Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } | Self::Cache(_) => None,
         }
     }
 }

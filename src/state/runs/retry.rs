@@ -90,12 +90,15 @@ impl ApplyContext<'_> {
                 && can_continue(&run, *index)
         };
         let (continued, reset): (Vec<u16>, Vec<u16>) = again.into_iter().partition(continues);
+        let cache = self.state.runs.cache.clone();
         for index in reset {
             self.reset_step(&mut run, index);
             Arc::make_mut(&mut run.steps[usize::from(index)]).began_at = None;
         }
         let more = if run.active() { 0 } else { run.size() };
         if let Some(why) = self.project_is_full(&id.job.project, more).filter(|_| more > 0) {
+            // The stored run keeps its results.
+            self.state.runs.cache = cache;
             let why = legacy::text(&why);
             return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
         }

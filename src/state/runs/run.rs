@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::run_groups::RunGroup;
+use super::cache::CellCache;
 use crate::limits::{CELL_BYTES, LEDGER_ENTRIES_MAX};
 use crate::model::access::Digest;
 use crate::model::expression::Value;
@@ -204,6 +205,9 @@ pub struct Cell {
     /// in format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifacts_of: Option<AllocId>,
+    /// Its lookup and result, if its step has `cache`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<Arc<CellCache>>,
     /// Its timer: the end of a delay, or its timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<Timestamp>,

@@ -8,7 +8,7 @@ use crate::model::expression::{LazyList, Scope, Value};
 use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::Step;
 use crate::state::apply::ApplyContext;
-use crate::state::cost;
+use crate::state::{State, cost};
 
 impl ApplyContext<'_> {
     /// Evaluates expressions of a run; with `cell`, those of a cell of a step.
@@ -18,12 +18,23 @@ impl ApplyContext<'_> {
         cell: Option<(u16, u32)>,
         evaluate: impl FnOnce(&dyn Scope) -> T,
     ) -> T {
-        self.metered(|state, meter| {
-            let matrix = cell.map(|(step, cell)| run.steps[usize::from(step)].values(cell));
-            let matrix = matrix.unwrap_or_default();
-            meter.add(work::of(&matrix));
-            evaluate(&RunScope { run, matrix, meter, is_format_2: state.is_format_2() })
-        })
+        self.metered(|state, meter| state.in_scope(run, cell, meter, evaluate))
+    }
+}
+
+impl State {
+    /// The same with a given meter.
+    pub(super) fn in_scope<T>(
+        &self,
+        run: &Run,
+        cell: Option<(u16, u32)>,
+        meter: &WorkMeter,
+        evaluate: impl FnOnce(&dyn Scope) -> T,
+    ) -> T {
+        let matrix = cell.map(|(step, cell)| run.steps[usize::from(step)].values(cell));
+        let matrix = matrix.unwrap_or_default();
+        meter.add(work::of(&matrix));
+        evaluate(&RunScope { run, matrix, meter, is_format_2: self.is_format_2() })
     }
 }
 

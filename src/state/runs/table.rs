@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::backfill::Backfill;
+use super::cache::CacheIndex;
 use super::groups::group_max;
 use super::run::{Cell, Run, StepState};
 use super::run_groups::RunQueue;
@@ -84,6 +85,7 @@ pub struct RunTable {
     pub(super) groups: OrdMap<(ProjectName, String), ConcurrencyGroup>,
     pub(super) run_groups: OrdMap<(ProjectName, String), RunQueue>,
     pub(super) idle: OrdSet<IdleCell>,
+    pub(super) cache: CacheIndex,
     /// Steps that wait for a job that they have started, by its run or version.
     pub(super) parents: OrdMap<JobId, OrdMap<u64, OrdSet<ParentStep>>>,
     /// The sizes of the runs that have not ended, by project.
@@ -285,7 +287,10 @@ impl RunTable {
                 let StepState { began_at, ended_at, cells, .. } = Arc::make_mut(step);
                 shift_all(began_at.iter_mut().chain(ended_at), by);
                 change_each(cells, |cell| {
-                    let Cell { due, since, .. } = Arc::make_mut(cell);
+                    let Cell { due, since, cache, .. } = Arc::make_mut(cell);
+                    let result =
+                        cache.as_mut().and_then(|cache| Arc::make_mut(cache).result.as_mut());
+                    shift_all(result.map(|result| &mut result.at), by);
                     shift_all(due.iter_mut().chain([since]), by);
                 });
             }
@@ -374,9 +379,11 @@ impl RunTable {
         }
     }
 
-    /// Removes the cells of a step from the indexes, which have none that have ended.
+    /// Removes the cells of a step from the indexes. Only the cache has some that have ended.
     pub(super) fn unindex_cells(&mut self, run: &Run, step: u16) {
-        let state = run.steps.get(usize::from(step)).filter(|state| state.has_open_cells());
+        let is_cached = run.cached_cells(step.into()) > 0;
+        let state =
+            run.steps.get(usize::from(step)).filter(|state| is_cached || state.has_open_cells());
         for (number, cell) in state.into_iter().flat_map(|state| &state.cells) {
             self.index(run, step, *number, cell, false);
         }
@@ -392,6 +399,7 @@ impl RunTable {
             };
         }
         let id = &run.id;
+        self.cache.index(run, step, cell, state, is_there);
         if let Some(due) = state.due {
             put(&mut self.timers, (due, id.clone(), step, cell), is_there);
         }
@@ -400,7 +408,7 @@ impl RunTable {
             Some(StepAction::Task(_))
         );
         let may_run = state.group.is_none() || state.has_place;
-        if is_task && state.status == StepStatus::Queued && may_run {
+        if is_task && state.status == StepStatus::Queued && may_run && !state.awaits_cache() {
             let key = (run.version, step);
             let of_job = self.ready.entry(id.job.clone()).or_default();
             put(of_job.entry(key).or_default(), (id.number, cell), is_there);

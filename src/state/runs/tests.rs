@@ -1,6 +1,7 @@
 //! Runs in the state machine, with simulated nodes and agents.
 
 mod backfill;
+mod cache;
 mod child_jobs;
 mod cleanup;
 mod conditions;
@@ -62,6 +63,7 @@ impl Played {
         let again = snapshot::read(&mut bytes.as_slice()).unwrap();
         assert_eq!(indexes(&again.runs), indexes(&self.state.runs));
         assert_eq!(again.runs.run_groups, self.state.runs.run_groups);
+        assert_eq!(format!("{:?}", again.runs.cache), format!("{:?}", self.state.runs.cache));
         assert_eq!(again.checksum(), self.state.checksum());
         applied
     }

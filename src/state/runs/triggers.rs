@@ -190,7 +190,7 @@ impl Change for RunChange {
     }
 
     fn format(&self) -> u32 {
-        if matches!(self, Self::DueInZone { .. } | Self::Backfill { .. }) {
+        if matches!(self, Self::DueInZone { .. } | Self::Backfill { .. } | Self::Cache(_)) {
             return THIRD;
         }
         if matches!(self, Self::Control { verb: RunVerb::CancelNow, .. }) { THIRD } else { SECOND }
@@ -234,6 +234,7 @@ impl ApplyContext<'_> {
             RunChange::DueInZone { job, version, trigger, expected, times, next } => {
                 self.fire_schedule(job, *version, *trigger, *expected, times, *next)
             }
+            RunChange::Cache(lookup) => Ok(self.apply_cache_lookup(lookup)),
             RunChange::Timers { up_to } => self.fire_timers(*up_to),
             RunChange::Answer { run, step, yes, answers, by } => {
                 self.answer(run, step, *yes, answers, by)

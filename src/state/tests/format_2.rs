@@ -103,6 +103,12 @@ pub(super) fn later_commands() -> Vec<Command> {
         super::autoscale::submit("web"),
         super::autoscale::decide("web", 1, 1, 2),
         super::checks::changes(1, 1)[0].clone(),
+        Command::ChangeRuns(Box::new(RunChange::Cache(crate::runs::cache::CacheLookup {
+            run: "j0.1".parse().unwrap(),
+            step: 0,
+            files: Default::default(),
+            cells: vec![(0, None)],
+        }))),
         Command::Continue,
         Command::ResizeJob { spec: super::service("web", 2), if_version: 1, marathon: None },
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },

@@ -2,6 +2,7 @@
 //! what happens when something dies.
 
 mod artifacts;
+mod cache;
 mod gates;
 mod patterns;
 mod results;

@@ -70,6 +70,7 @@ fn lines(step: &StepRow, status: &RunStatus, output: &Output) -> Vec<Vec<Cell>> 
     if let Some(cell) = only.filter(|cell| message.is_empty() && !cell.outputs.is_empty()) {
         message = outputs(cell);
     }
+    let message = with_cache(message, only);
     let name = match step.cells {
         0 | 1 => format!("{indent}{}", step.step),
         cells => format!("{indent}{} ({}/{cells})", step.step, step.cells_ended),
@@ -100,6 +101,7 @@ fn of_cell(cell: &CellRow, indent: &str) -> Vec<Cell> {
     let values: Vec<_> =
         cell.matrix.iter().map(|(name, one)| format!("{name}={}", value(one))).collect();
     let message = if cell.message.is_empty() { outputs(cell) } else { cell.message.clone() };
+    let message = with_cache(message, Some(cell));
     vec![
         format!("{indent}  {} {}", cell.cell, printable(&values.join(" "))).into(),
         Cell::state(&cell.state),
@@ -108,6 +110,15 @@ fn of_cell(cell: &CellRow, indent: &str) -> Vec<Cell> {
         "-".into(),
         or_dash(printable(&message)).into(),
     ]
+}
+
+/// Adds the outcome of a cell's cache lookup to its message.
+fn with_cache(message: String, cell: Option<&CellRow>) -> String {
+    match cell.and_then(|cell| cell.cache.as_ref()) {
+        Some(cache) if message.is_empty() => cache.message.clone(),
+        Some(cache) => format!("{message}; {}", cache.message),
+        None => message,
+    }
 }
 
 fn outputs(cell: &CellRow) -> String {

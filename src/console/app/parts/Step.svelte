@@ -59,6 +59,10 @@
       {cell.attempt}
     </dd>
   {/if}
+  {#if cell?.cache}
+    <dt>Cache</dt>
+    <dd>{cell.cache.message}</dd>
+  {/if}
   {#if cell?.node}
     <dt>Node</dt>
     <dd>
