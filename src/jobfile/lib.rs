@@ -9,6 +9,7 @@
 use orch_model::{self as model, limits};
 
 pub mod compose;
+pub mod source;
 pub mod writer;
 mod advice;
 mod alert;
@@ -132,11 +133,8 @@ fn jobs(
         return Vec::new();
     }
     if nodes.is_empty() && report.is_empty() {
-        report.add(
-            Position::START,
-            "",
-            "the file has no job; set at least job: NAME and image: IMAGE",
-        );
+        let message = "the file has no job; set at least job: NAME and image: IMAGE";
+        report.add(Position::START, "", message);
     }
     let mut first_places = BTreeMap::new();
     let mut jobs = Vec::new();

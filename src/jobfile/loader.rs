@@ -18,7 +18,12 @@ pub trait FileLoader {
     ///
     /// # Errors
     /// Why it can't be read.
-    fn file(&self, path: &str) -> Result<Option<String>, String>;
+    fn file(&self, path: &str) -> Result<Option<String>, String> {
+        let Some(bytes) = self.bytes(path)? else { return Ok(None) };
+        let text = crate::decode(bytes).map_err(|why| format!("it {why}"))?;
+        // Lines that end with a carriage return alone would be one value.
+        Ok(Some(if text.contains('\n') { text } else { text.replace('\r', "\n") }))
+    }
     /// The bytes of a file, like [`FileLoader::file`].
     ///
     /// # Errors
@@ -30,6 +35,10 @@ pub trait FileLoader {
     fn variable(&self, name: &str) -> Option<String>;
     /// Shows a warning to the user.
     fn warn(&self, text: String);
+    /// Whether the files are those of a commit, which no node has.
+    fn is_repository(&self) -> bool {
+        false
+    }
 }
 
 /// A loader that adds the variables of a `.env` file; those of the environment take precedence.
@@ -89,6 +98,10 @@ impl FileLoader for DotEnvLoader {
 
     fn warn(&self, text: String) {
         self.loader.warn(text);
+    }
+
+    fn is_repository(&self) -> bool {
+        self.loader.is_repository()
     }
 }
 

@@ -75,7 +75,7 @@ pub fn read_policies(
 }
 
 /// Reads a policy as far as possible. If the report has problems, it must not be used.
-fn read(
+pub(super) fn read(
     document: &Node,
     default_project: Option<&ProjectName>,
     report: &mut Diagnostics,

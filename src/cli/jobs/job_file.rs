@@ -150,13 +150,6 @@ pub(crate) struct LocalFiles {
 }
 
 impl FileLoader for LocalFiles {
-    fn file(&self, path: &str) -> Result<Option<String>, String> {
-        let Some(bytes) = FileLoader::bytes(self, path)? else { return Ok(None) };
-        let text = jobfile::decode(bytes).map_err(|why| format!("it {why}"))?;
-        // Lines that end with a carriage return alone would be one value.
-        Ok(Some(if text.contains('\n') { text } else { text.replace('\r', "\n") }))
-    }
-
     fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         match bytes(&self.directory.join(path), false) {
             Ok(bytes) if bytes.len() > JOB_FILE_BYTES_MAX => {

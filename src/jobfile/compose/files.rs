@@ -9,6 +9,16 @@ use crate::reader::Diagnostics;
 use crate::tree::Value;
 use crate::yaml;
 
+/// Names that Compose looks for, in its order, and those of the files that it merges with them.
+pub const DEFAULT_NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+pub const OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+
 /// Whether a text is a Compose file rather than a job file. An override file needs no services.
 pub fn is_compose(text: &str) -> bool {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);

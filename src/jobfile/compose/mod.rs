@@ -29,7 +29,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use build::Build;
-pub use files::{dot_env, is_compose};
+pub use files::{DEFAULT_NAMES, OVERRIDES, dot_env, is_compose};
 
 use self::application::application;
 use self::load::ComposeLoader;

@@ -111,7 +111,7 @@ pub(super) fn volumes(
         match source {
             None => {}
             Some(path) if path.starts_with(['/', '.', '~']) => {
-                volume.text("source", item.at(), model.absolute(&path));
+                volume.text("source", item.at(), host_path(model, &path, &item, report));
                 // As the engine does for Compose. A relative path without the directory of the file is
                 // on the wrong node.
                 let relative = path.starts_with('.');
@@ -133,6 +133,27 @@ pub(super) fn volumes(
         written.push(volume.node());
     }
     job.put("volumes", Node::new(item.at(), Value::List(written)));
+}
+
+fn is_repository(report: &Diagnostics) -> bool {
+    report.loader.as_ref().is_some_and(|loader| loader.is_repository())
+}
+
+/// The absolute path of a mount.
+fn host_path(
+    model: &ComposeModel<'_>,
+    path: &str,
+    item: &Item<'_>,
+    report: &mut Diagnostics,
+) -> String {
+    if !path.starts_with('/') && is_repository(report) {
+        let message = format!(
+            "{path} is relative, but nodes have no checkout of the repository; use configs, a \
+             named volume or an absolute path"
+        );
+        item.invalid(report, message);
+    }
+    model.absolute(path)
 }
 
 /// A volume under `volumes` next to `services`, with the name that Compose gives it.
@@ -174,7 +195,7 @@ fn named(
                 if let Value::Text(path) = &mut entry.value.value
                     && path.starts_with(['.', '~'])
                 {
-                    *path = model.absolute(path);
+                    *path = host_path(model, path, &declares, report);
                 }
             }
         }
@@ -275,6 +296,11 @@ fn secret(
     let given = external(key, declared, report);
     let name = given.as_deref().unwrap_or(key).parse::<SecretName>();
     let name = name.inspect_err(|error| declared.invalid(report, error.to_string())).ok()?;
+    if given.is_none() && is_repository(report) {
+        let message = "a source stores no secrets; set external: true, and use orch secret put";
+        declared.invalid(report, message);
+        return None;
+    }
     if given.is_none() && !model.secrets.borrow().contains_key(&name) {
         let bytes = contents(model, declared, report)?;
         if bytes.len() > SECRET_BYTES_MAX {

@@ -9,12 +9,14 @@
 
 mod agents;
 mod alerts;
+mod git;
 mod jobs;
 mod migration;
 mod servers;
 
 pub use self::agents::*;
 pub use self::alerts::*;
+pub use self::git::*;
 pub use self::jobs::*;
 pub use self::migration::*;
 pub use self::servers::*;

@@ -10,6 +10,7 @@ const SOURCE: &str = concat!(
     include_str!("../../../src/model/limits/jobs.rs"),
     include_str!("../../../src/model/limits/servers.rs"),
     include_str!("../../../src/model/limits/agents.rs"),
+    include_str!("../../../src/model/limits/git.rs"),
     include_str!("../../../src/model/limits/alerts.rs"),
     include_str!("../../../src/model/limits/migration.rs"),
 );

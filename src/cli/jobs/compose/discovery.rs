@@ -4,20 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
-use crate::jobfile::compose::dot_env;
+use crate::jobfile::compose::{DEFAULT_NAMES, OVERRIDES, dot_env};
 use crate::jobs::job_file::LocalFiles;
 use crate::output::format::printable;
 use crate::output::note;
-
-/// Names that Compose looks for, in its order, and those of the files that it merges with them.
-const DEFAULT_NAMES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
-const OVERRIDES: [&str; 4] = [
-    "compose.override.yml",
-    "compose.override.yaml",
-    "docker-compose.override.yml",
-    "docker-compose.override.yaml",
-];
 
 /// The application of the current directory.
 pub(crate) struct DiscoveredFiles {
