@@ -49,6 +49,7 @@ pub const PAGES: &[Page] = pages![
     "fetch"
     "compose"
     "deployments"
+    "source-files"
     "images"
     "workflows"
     "step-cache"

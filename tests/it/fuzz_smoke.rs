@@ -118,6 +118,34 @@ fn policies_and_quotas() {
 }
 
 #[test]
+fn git_repositories() {
+    use orch::git::{ObjectId, ObjectKind, pack};
+    use readers::git::{BLOB, SIGNER};
+    let id = ObjectId::of(ObjectKind::Blob, BLOB);
+    let commit = "4author A <a@b.example> 1798519958 +0000\n\
+        committer A <a@b.example> 1798519958 +0000\n\
+        gpgsig -----BEGIN SSH SIGNATURE-----\n \
+        U1NIU0lHAAAAAQAAAGgAAAATZWNkc2Etc2hhMi1uaXN0cDI1NgAAAAhuaXN0cDI1NgAAAE\n \
+        EEhQcas9Vs+cJVFIKaIAC1fzttzGseBlBnHQ6T8RMtMcyQP4UY49Rg1j2uMQidpddh+H14\n \
+        NFblRZ6W0rXVFJynAQAAAANnaXQAAAAAAAAABnNoYTUxMgAAAGQAAAATZWNkc2Etc2hhMi\n \
+        1uaXN0cDI1NgAAAEkAAAAhAJ4jwDnzph3zPMaUwBqduLnRBH1crs8XMZq6eaF91QtVAAAA\n \
+        ICD7zt3+GOZwQwF4Sj/y3FgIYkKyAC6szlKWl2er1dFg\n \
+        -----END SSH SIGNATURE-----\n\ntwo";
+    let inputs = [
+        format!("00039{id} HEAD\0shallow0006\x01a0000").into_bytes(),
+        [b"1".to_vec(), pack::write(&[(ObjectKind::Blob, BLOB.repeat(9))])].concat(),
+        b"2\x05\x04\x91\x01\x03\x01!".to_vec(),
+        [&b"3100644 a\0"[..], &id.0[..], &b"120000 b\0"[..], &id.0[..]].concat(),
+        Vec::from(commit),
+        format!("5ada namespaces=\"git\" {SIGNER}").into_bytes(),
+        Vec::from("5ssh://git@a.example:22/~/r%20s.git"),
+        Vec::from("6a/\n**/*.y[a]ml\n!/a/b\n"),
+        Vec::from("7variables: { a/b: [1.10, { c: true }] }\nfor_job: a\n---\njob: a\nimage: b\n"),
+    ];
+    feed(&inputs, readers::git::feed);
+}
+
+#[test]
 fn outputs_of_steps() {
     let inputs = ["a=1\n\nb = x=y<<z\r\n", "notes<<END\none\n\ntwo=2\nEND\nc<<=\n=\n"];
     feed(&inputs.map(Vec::from), readers::step_outputs::feed);

@@ -28,6 +28,7 @@ mod examples;
 mod faults;
 mod fetch;
 mod fuzz_smoke;
+mod git_client;
 mod history;
 mod hosts;
 mod images;

@@ -12,7 +12,8 @@ pub enum Loopback {
 }
 
 impl Loopback {
-    pub(super) fn may_reach(self, address: IpAddr) -> bool {
+    /// Whether an address from a user may be called.
+    pub fn may_reach(self, address: IpAddr) -> bool {
         may_reach(address) && (self == Self::Allowed || !address.to_canonical().is_loopback())
     }
 }

@@ -8,6 +8,7 @@ pub mod cron;
 pub mod dns;
 pub mod expression;
 pub mod fetched;
+pub mod git;
 pub mod identity;
 pub mod job_file;
 pub mod log_entry;

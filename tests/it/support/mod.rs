@@ -11,6 +11,7 @@ pub mod built_image;
 pub mod shell;
 pub mod docker;
 pub mod files;
+pub mod git_server;
 mod http;
 pub mod leaks;
 pub mod mock_provider;

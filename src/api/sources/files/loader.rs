@@ -1,0 +1,96 @@
+//! Loads what the files of a source refer to from their commit, and records it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use orch_git::Checkout;
+
+use crate::jobfile::FileLoader;
+use crate::limits::{GIT_DEFINITION_BYTES_MAX, JOB_FILE_BYTES_MAX};
+
+/// Where the repository appears to be: Compose makes paths absolute.
+const ROOT: &str = "/repository/";
+
+/// Clones share the records.
+#[derive(Clone)]
+pub(super) struct CheckoutLoader {
+    checkout: Checkout,
+    /// Empty, or with a slash at the end.
+    directory: String,
+    /// Bytes for all files of the source so far.
+    spent: Rc<Cell<usize>>,
+    /// The real paths of the files that were loaded.
+    pub(super) loaded: Rc<RefCell<BTreeSet<String>>>,
+    pub(super) warnings: Rc<RefCell<Vec<String>>>,
+}
+
+/// The directory with its slash, and the name.
+pub(super) fn split_path(path: &str) -> (&str, &str) {
+    path.split_at(path.rfind('/').map_or(0, |at| at + 1))
+}
+
+impl CheckoutLoader {
+    /// At the root of the repository.
+    pub(super) fn new(checkout: &Checkout) -> Self {
+        let (directory, spent, loaded, warnings) = Default::default();
+        Self { checkout: checkout.clone(), directory, spent, loaded, warnings }
+    }
+
+    /// In the directory of a file, whose path begins at the root.
+    pub(super) fn beside(&self, file: &str) -> Self {
+        Self { directory: split_path(file).0.to_owned(), ..self.clone() }
+    }
+
+    /// A path from the root.
+    pub(super) fn path_of(&self, path: &str) -> String {
+        if path.starts_with('/') {
+            return path.strip_prefix(ROOT).unwrap_or(path).to_owned();
+        }
+        format!("{}{path}", self.directory)
+    }
+
+    pub(super) fn spend(&self, bytes: usize) -> Result<(), String> {
+        self.spent.set(self.spent.get().saturating_add(bytes));
+        if self.spent.get() <= GIT_DEFINITION_BYTES_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "the files need more than {GIT_DEFINITION_BYTES_MAX} bytes; divide them among sources, \
+             or list data files in .orchignore"
+        ))
+    }
+}
+
+impl FileLoader for CheckoutLoader {
+    fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        let path = self.path_of(path);
+        let found = self.checkout.read(&path).map_err(|error| error.to_string())?;
+        let Some(bytes) = found else { return Ok(None) };
+        self.loaded.borrow_mut().extend(self.checkout.real_path(&path));
+        if bytes.len() > JOB_FILE_BYTES_MAX {
+            return Err(format!("it has more than {JOB_FILE_BYTES_MAX} bytes"));
+        }
+        if bytes.starts_with(b"version https://git-lfs.") {
+            return Err("it is in Git LFS, which is not fetched; commit the file itself".to_owned());
+        }
+        self.spend(path.len() + bytes.len())?;
+        Ok(Some(bytes.to_vec()))
+    }
+
+    fn directory(&self) -> String {
+        format!("{ROOT}{}", self.checkout.real_path(&self.directory).unwrap_or_default())
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn warn(&self, text: String) {
+        self.warnings.borrow_mut().push(text);
+    }
+
+    fn is_repository(&self) -> bool {
+        true
+    }
+}

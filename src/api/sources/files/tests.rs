@@ -1,0 +1,127 @@
+//! Which files of a commit count, and where their mistakes are reported.
+
+use orch_git::memory::MemoryRepository;
+
+use super::{ReadResult, SourceFiles, read};
+use crate::jobfile::writer::with_secrets;
+
+const WEB: &str = "job: web\nimage: web:1\n";
+const SERVICE: &str = "services:\n  web:\n    image: web:1\n";
+const RULES: &str = "groups: [{ name: a, rules: [{ alert: Down, expr: up == 0 }] }]";
+
+fn read_prod(files: &[(&str, &str)]) -> ReadResult<SourceFiles> {
+    let mut repository = MemoryRepository::default();
+    let id = repository.commit("main", "one", files);
+    read(&repository.checkout(id).unwrap(), "./prod/", &"shop".parse().unwrap(), "git")
+}
+
+#[track_caller]
+fn refused(files: &[(&str, &str)], place: &str, text: &str) {
+    let all = read_prod(files).unwrap_err();
+    let mut there = all.iter().filter(|one| format!("{}:{}", one.file, one.line) == place);
+    assert!(there.any(|one| one.message.contains(text)), "{all:?}");
+}
+
+#[test]
+fn all_kinds_are_read_and_other_files_left_out() {
+    let mixed =
+        "policy: p\nrules: [{ digest: true }]\n---\nvariables:\n  a: 1.10\n  b: { c: [1] }\n";
+    let found = read_prod(&[
+        ("prod/web.yaml", WEB),
+        ("prod/mixed.yml", mixed),
+        ("prod/alerts/up.yaml", RULES),
+        ("prod/db.ymal", "# a typo\njob: db\n"),
+        ("prod/README.md", "Text"),
+        ("prod/.github/ci.yaml", "on: push"),
+        ("prod/.orchignore", "# data\ndocs/\n*.json\n!/job.json\n"),
+        ("prod/a/docs/b.yaml", "["),
+        ("prod/a/job.json", "{}"),
+        ("prod/job.json", r#"{"variables": {"a": "x"}, "for_job": "web", "locked": true}"#),
+        ("production/web.yaml", WEB),
+    ])
+    .unwrap();
+    assert_eq!((found.jobs.len(), found.jobs[0].value.project.as_str()), (1, "shop"));
+    assert_eq!(found.policies[0].value.project, "shop".parse().ok());
+    assert_eq!(found.rules[0].value.name, "git.alerts.up");
+    let variables = found.variables.iter().map(|item| {
+        let (one, text) = (&item.value, String::from_utf8_lossy(&item.value.value));
+        format!("{} {} {text} {} {}", item.line, one.layer.as_str(), one.json, one.locked)
+    });
+    assert_eq!(
+        variables.collect::<Vec<_>>(),
+        ["1 job x false true", "5 project 1.10 false false", "6 project {\"c\":[1]} true false"]
+    );
+    assert!(matches!(&found.warnings[..], [one] if one.starts_with("prod/db.ymal: skipped")));
+}
+
+#[test]
+fn files_that_compose_loads_do_not_count_alone() {
+    let main = format!(
+        "{SERVICE}    configs: [c]\nconfigs: {{ c: {{ file: rules.yaml }} }}\ninclude: [db/db.yaml]\n"
+    );
+    let found = read_prod(&[
+        ("prod/compose.yaml", main.as_str()),
+        ("prod/compose.override.yaml", "services: { web: { image: 'web:${TAG}${PATH}' } }"),
+        ("prod/.env", "TAG=7\n"),
+        ("prod/rules.yaml", RULES),
+        (
+            "prod/db/db.yaml",
+            "services: { db: { extends: { file: ../../base.yaml, service: web } } }",
+        ),
+        ("base.yaml", SERVICE),
+    ])
+    .unwrap();
+    assert_eq!((found.jobs.len(), found.rules.len()), (2, 0));
+    let web = found.jobs.iter().find(|job| job.value.name.as_str() == "web").unwrap();
+    assert_eq!((web.file.as_str(), web.line), ("prod/compose.yaml", 2));
+    let written = with_secrets(&web.value).to_string();
+    assert!(written.contains("\"web:7\"") && written.contains("alert: Down"), "{written}");
+    assert!(found.warnings.iter().any(|text| text.contains("PATH is not set")));
+}
+
+#[test]
+fn dot_env_chooses_compose_files() {
+    let found = read_prod(&[
+        ("compose.yaml", SERVICE),
+        ("prod/.env", "COMPOSE_FILE=../compose.yaml:live.yaml\nTAG=2\n"),
+        ("prod/live.yaml", "services: { web: { image: 'web:${TAG}' } }"),
+        ("prod/debug.yaml", SERVICE),
+    ])
+    .unwrap();
+    assert!(with_secrets(&found.jobs[0].value).to_string().contains("\"web:2\""));
+    assert!(found.warnings.iter().any(|text| text.starts_with("prod/debug.yaml: skipped")));
+}
+
+#[test]
+fn mistakes_have_file_and_line() {
+    refused(&[("other/a.yaml", WEB)], "./prod:0", "no directory");
+    refused(&[("prod/a.yaml", WEB), ("prod/b.yaml", SERVICE)], "prod/b.yaml:2", "in prod/a.yaml:1");
+    let cycle = [("prod/a.yaml", "include: [b.yaml]"), ("prod/b.yaml", "include: [a.yaml]")];
+    refused(&cycle, "prod/a.yaml:1", "includes itself");
+    let included = format!("{SERVICE}    prots: []\n");
+    refused(
+        &[("prod/a.yaml", "include: [../b.yaml]"), ("b.yaml", included.as_str())],
+        "b.yaml:4",
+        "prots",
+    );
+    for (start, rest, line, text) in [
+        ("", "jbo: web\n", 1, "none of the keys"),
+        ("", "", 1, "is empty"),
+        ("", "variables:\n  a b: 1\n", 2, "not a valid variable path"),
+        ("", "version https://git-lfs.example/spec/v1\n", 0, "Git LFS"),
+        (WEB, "project: other\n", 3, "the source is in shop"),
+        (WEB, "env_file: ../../a.env\n", 3, "out of the repository"),
+        (WEB, "env_file: /srv/a.env\n", 3, "out of the repository"),
+        (
+            SERVICE,
+            "    configs: [c]\nconfigs: { c: { file: ../../c } }",
+            5,
+            "out of the repository",
+        ),
+        (SERVICE, "    volumes: ['./html:/html']\n", 4, "use configs"),
+        (SERVICE, "    secrets: [s]\nsecrets: { s: { file: s.txt } }", 5, "external: true"),
+    ] {
+        let file = format!("{start}{rest}");
+        refused(&[("prod/a.yaml", file.as_str())], &format!("prod/a.yaml:{line}"), text);
+    }
+}
