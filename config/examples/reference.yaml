@@ -330,6 +330,20 @@ steps:                         # a step has every key of a task, and these
     timeout: 24h               # [24h]
     else: fail                 # without an answer in time: fail, skip, continue [fail]
   tidy: { needs: { check: ended }, run: rm -rf out } # also after a timeout or a cancel
+  probe:
+    image: busybox:1.37
+    run: nc -z cache 6379
+    services:                  # tasks beside it; it starts when they are healthy [none]
+      cache: { image: "redis:7", healthcheck: { command: [redis-cli, ping] } }
+  prune:
+    image: busybox:1.37
+    warm: true                 # in the container of an earlier step with the same settings [false]
+    run: $ORCH_ASK keep "How many days?"
+    questions:                 # what it may ask while it runs [nothing]
+      keep:
+        type: number           # [string]
+        default: 30            # the answer after the timeout [none: $ORCH_ASK fails]
+        timeout: 1h            # [24h]
   nap: { needs: ask, gate: sleep, for: 10s }
   again: { needs: nap, gate: check, until: steps.load.rows == 7, redo: load, every: 10s }
   ship:

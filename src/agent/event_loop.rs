@@ -44,6 +44,7 @@ mod engine_access;
 mod hooks;
 mod poll;
 mod probes;
+mod questions;
 mod refresh;
 mod reload;
 mod saves;

@@ -306,6 +306,11 @@ fn environment(
             set("TRACEPARENT", span.to_string());
         }
     }
+    let services = assignment.spec.tasks.iter().filter(|task| task.options.step.service);
+    for port in services.flat_map(|task| published_ports(assignment, task)) {
+        let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
+        set(&format!("HOST_PORT_{name}"), port.host.to_string());
+    }
     let on_host = order.spec.is_on_host_network();
     let is_compose = order.spec.legacy_environment == Some(LegacyEnvironment::Compose);
     for (i, port) in order.ports.iter().enumerate().filter(|_| !is_compose) {

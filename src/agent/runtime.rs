@@ -315,6 +315,21 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         Box::pin(async { Ok(()) })
     }
 
+    /// Lets the next step use a warm container, once the results of its step are collected.
+    fn release_step<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        _: &'a str,
+        _: &'a TaskExit,
+    ) -> RuntimeFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Those results, which can't be collected again after a restart of the agent.
+    fn released_step(&self, _: &TaskKey, _: &str) -> Option<TaskExit> {
+        None
+    }
+
     /// Removes the task's container or directory.
     fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, ()>;
 

@@ -14,6 +14,7 @@ use crate::view::allocation::AllocationRow;
 use crate::view::deployment::DeploymentRow;
 use crate::view::job::{JobRow, SubmitReply};
 use crate::view::node::NodeRow;
+use crate::view::run::{RunRow, RunStatus};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -81,6 +82,19 @@ impl ClusterClient {
             self.send_checked(self.request(Method::POST, self.url("jobs")).json(file)).await?;
         let reply: SubmitReply = response.json().await.map_err(BenchError::api)?;
         Ok(reply.jobs.first().map_or(0, |job| job.version))
+    }
+
+    /// Starts a run of a workflow.
+    pub(super) async fn start_run(&self, job: &str) -> Result<RunRow, BenchError> {
+        let request = self.request(Method::POST, self.url("runs"));
+        let response =
+            self.send_checked(request.json(&json!({ "job": job, "inputs": {} }))).await?;
+        response.json().await.map_err(BenchError::api)
+    }
+
+    /// Returns a run with its steps.
+    pub(super) async fn run_status(&self, id: &str) -> Result<RunStatus, BenchError> {
+        self.read(&format!("runs/{id}")).await
     }
 
     /// Returns a job's placed replicas, at most 1000.

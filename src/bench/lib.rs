@@ -48,6 +48,7 @@ pub mod start;
 pub mod store;
 mod tables;
 pub mod tree;
+mod warm_steps;
 mod workers;
 pub mod workflow;
 pub mod writes;

@@ -3,7 +3,7 @@
 use crate::config::{
     BenchApi, BenchArgs, BenchContext, BenchFailure, BenchVerb, PartArg, WorkloadArg,
 };
-use crate::model::limits::MATRIX_CELLS_MAX;
+use crate::model::limits::{MATRIX_CELLS_MAX, STEPS_MAX};
 use crate::tables::{
     FIGURES, GAPS, Outcome, SERVICES, entries, failed, figure_row, figures, gap_row, list, object,
     of_workflow, passes, services_row, spread, zk_text,
@@ -11,7 +11,7 @@ use crate::tables::{
 use crate::zookeeper::client::Ensemble;
 use crate::{
     alerts, console, limits, marathon, migrate, names, nodes, projects, proxy, schedule, series,
-    services, start, store, tree, workflow, writes, zk,
+    services, start, store, tree, warm_steps, workflow, writes, zk,
 };
 
 /// Runs a benchmark. Synchronous, since each one has a runtime of its own, or none.
@@ -88,7 +88,16 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             let rows = nodes::run(&options).map_err(failed)?;
             figures(&rows, context)
         }
-        BenchVerb::Workflow { workers, steps, length, waiting, servers, dir } => {
+        BenchVerb::Workflow { image: Some(image), steps, length, .. } => {
+            if usize::from(steps) >= STEPS_MAX {
+                return Err(usage(format!("--steps must be less than {STEPS_MAX} with --image")));
+            }
+            let (api, length) = (first_server(context)?, length.as_duration());
+            let options = warm_steps::Options { api, image, steps, length };
+            let rows = runtime()?.block_on(warm_steps::run(&options)).map_err(failed)?;
+            warm_steps::table(&rows, context)
+        }
+        BenchVerb::Workflow { image: None, workers, steps, length, waiting, servers, dir } => {
             let max_workers = MATRIX_CELLS_MAX / usize::from(steps);
             if workers.iter().any(|workers| usize::from(*workers) > max_workers) {
                 return Err(usage(format!(

@@ -117,6 +117,10 @@ pub enum BenchVerb {
     },
     /// Run steps of workflows on simulated workers, and have many runs wait
     Workflow {
+        /// Instead, time consecutive steps in cold and warm containers of a running cluster; the
+        /// image needs sh and sleep
+        #[arg(long, conflicts_with_all = ["workers", "waiting", "servers", "dir"])]
+        image: Option<String>,
         /// Numbers of workers; each runs one step at a time
         #[arg(long, value_delimiter = ',', default_values_t = [2, 10, 50, 100],
             value_parser = clap::value_parser!(u16).range(1..=5000))]

@@ -337,7 +337,7 @@ fn named_tasks(item: &Item<'_>, report: &mut Diagnostics) -> Vec<TaskSpec> {
 }
 
 /// Refuses networks and volumes that tasks can't have in common.
-fn check_sharing(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Diagnostics) {
+pub(super) fn check_sharing(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Diagnostics) {
     let is_process = |task: &TaskSpec| task.runtime == TaskRuntime::Process;
     for task in tasks {
         let mut wrong = |key: &str, message: &str| {
@@ -386,7 +386,7 @@ fn check_sharing(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Diagnostics) 
 }
 
 /// Names and fixed host ports are unique in the job, since its tasks share a node.
-fn check_ports(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Diagnostics) {
+pub(super) fn check_ports(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Diagnostics) {
     let count = tasks.iter().map(|task| task.ports.len()).sum();
     if count > PORTS_MAX {
         return crate::ports::too_many(item, count, report);

@@ -43,6 +43,7 @@ mod run_keys;
 mod schedule;
 mod secrets;
 mod step_checks;
+mod step_options;
 mod steps;
 mod task;
 mod template;

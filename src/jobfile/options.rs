@@ -600,7 +600,7 @@ mod tests {
     fn every_field_is_in_the_table_or_has_its_own_reader() {
         let own_reader = "addresses further_addresses healthchecks image_check readiness metrics \
             logs fetch scratch network_of network networks mounts templates secrets \
-            config tmpfs";
+            config tmpfs step";
         let text = format!("{:#?}", TaskOptions::default());
         let fields = text.lines().filter_map(|line| line.strip_prefix("    ")?.split_once(':'));
         let fields: BTreeSet<_> =

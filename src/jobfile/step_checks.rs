@@ -111,7 +111,7 @@ pub(super) fn check(
 }
 
 /// Refuses expressions in the keys of a task that don't fill them in.
-fn refuse_unfilled(fields: &Fields<'_>, report: &mut Diagnostics) {
+pub(super) fn refuse_unfilled(fields: &Fields<'_>, report: &mut Diagnostics) {
     let names = keys::names(&keys::TASK)
         .filter(|key| !KEYS_WITH_EXPRESSIONS.contains(key))
         .chain(["placement"]);

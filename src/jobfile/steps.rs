@@ -125,6 +125,7 @@ fn step(
         only(&TASK_ONLY, kind, report);
         only(&["concurrency", "placement"], kind, report);
         only(&keys::names(&keys::TASK).collect::<Vec<_>>(), kind, report);
+        only(&crate::step_options::KEYS, kind, report);
     }
     if gate.is_some() {
         let kind = "steps that run a task or start a job";
@@ -427,7 +428,7 @@ fn run_task(
         crate::job::placement(&item, None, reader, report)
     });
     let heartbeat = fields.get("heartbeat");
-    let mut spec = context.job(vec![task]);
+    let mut spec = context.job(crate::step_options::tasks(task, fields, report));
     spec.placement = placement.unwrap_or(spec.placement);
     Some(TaskStep {
         cache: crate::cache::read(fields, &spec.tasks, report),

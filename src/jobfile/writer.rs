@@ -4,6 +4,7 @@
 
 mod expose;
 mod schedule;
+mod step_options;
 mod workflow;
 
 use std::collections::BTreeMap;
@@ -130,7 +131,9 @@ fn redact(value: &mut Value) {
                     WebhookTarget::HIDDEN.clone_into(address);
                 }
             }
-            ("tasks" | "steps", Value::Object(tasks)) => tasks.values_mut().for_each(redact),
+            ("tasks" | "steps" | "services", Value::Object(tasks)) => {
+                tasks.values_mut().for_each(redact)
+            }
             _ => {}
         }
     }

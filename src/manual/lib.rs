@@ -53,6 +53,7 @@ pub const PAGES: &[Page] = pages![
     "images"
     "workflows"
     "step-cache"
+    "steps"
     "configuration"
     "secrets"
     "projects"

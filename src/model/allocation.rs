@@ -15,6 +15,7 @@ use super::reason::Reason;
 use super::resources::Resources;
 use super::run::StepAttempt;
 use super::time::{Millis, Timestamp};
+use super::workflow::StepQuestion;
 
 /// A placement of a replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -343,6 +344,9 @@ pub struct TaskState {
     /// Steps of a run: stopped because its heartbeat timed out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stalled: bool,
+    /// Steps of a run: the last question that it has asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub question: Option<Box<StepQuestion>>,
     /// Steps of a run: the outputs written to `$ORCH_OUTPUT`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, String>,

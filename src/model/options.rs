@@ -14,6 +14,7 @@ use super::health::{HealthCheck, ImageCheck};
 use super::name::{NetworkName, PortName, TaskName};
 use super::secret::TaskSecrets;
 use super::time::Millis;
+use super::workflow::StepTaskOptions;
 
 /// The network of a container.
 #[derive(
@@ -78,6 +79,9 @@ pub struct TaskOptions {
     /// The retention of its output.
     #[serde(skip_serializing_if = "LogRetention::is_default")]
     pub logs: LogRetention,
+    /// What only tasks of steps have.
+    #[serde(skip_serializing_if = "StepTaskOptions::is_empty")]
+    pub step: StepTaskOptions,
     /// Files that are fetched into its sandbox, in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fetch: Vec<Fetch>,
@@ -186,6 +190,7 @@ impl TaskOptions {
             readiness,
             metrics,
             logs,
+            step,
             fetch,
             scratch,
             network_of,
@@ -246,6 +251,9 @@ impl TaskOptions {
             (!secrets.is_empty(), "secrets", 2),
             (mounts.values().any(|mount| mount.subpath.is_some()), "subpath", 3),
             (!further_addresses.is_empty(), "port with several addresses", 3),
+            (step.service, "services", 3),
+            (step.warm, "warm", 3),
+            (!step.questions.is_empty(), "questions", 3),
             (!fetch.is_empty(), "fetch", 3),
             (!scratch.is_empty(), "scratch", 3),
             (network_of.is_some(), "network_mode", 3),

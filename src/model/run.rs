@@ -9,6 +9,7 @@ use super::name::{AllocId, JobId};
 use super::reason::Reason;
 use super::time::{Millis, Timestamp};
 use super::trace::SpanContext;
+use super::workflow::StepAnswer;
 
 /// The ID of a run: `release.12` is the twelfth of that job.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -147,6 +148,9 @@ pub struct StepAttempt {
     /// Earlier attempts, the last one first, one of which may have left a checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub before: Vec<AllocId>,
+    /// The result of its last question that has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer: Option<StepAnswer>,
     /// Whether it has outputs to read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outputs: bool,
@@ -162,6 +166,11 @@ pub struct StepAttempt {
 }
 
 impl StepAttempt {
+    /// The number of its first question that has not ended.
+    pub fn next_question(&self) -> u32 {
+        self.answer.as_ref().map_or(1, |answer| answer.number.saturating_add(1))
+    }
+
     /// The step with its cell: `test.1`.
     pub fn label(&self) -> String {
         if self.is_cell { format!("{}.{}", self.name, self.cell) } else { self.name.clone() }

@@ -6,6 +6,8 @@ mod cache;
 mod fill;
 mod order;
 mod resources;
+mod question;
+mod task_options;
 mod trigger;
 mod warnings;
 
@@ -18,6 +20,8 @@ pub use self::backfill::BackfillPlan;
 pub use self::cache::{CacheKeyPart, CacheMiss, StepCache};
 pub use self::order::StepAncestors;
 pub use self::resources::parse_cores;
+pub use self::question::{OpenQuestion, QuestionSpec, StepAnswer, StepQuestion};
+pub use self::task_options::StepTaskOptions;
 pub use self::trigger::{JobEvent, OverlapPolicy, Trigger, TriggerEvent};
 use super::expression::{Expression, ExpressionError, Value, text};
 use super::job::JobSpec;

@@ -714,6 +714,7 @@ fn truncate_task_state(task: &TaskState) -> TaskState {
         exits,
         scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX),
         image: task.image.clone().map(|image| Box::new(image.bounded())),
+        question: task.question.as_ref().map(|question| Box::new(question.bounded())),
         error: truncate(&task.error, MESSAGE_BYTES_MAX),
         output_tail: truncate_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX),
         ..task.clone()

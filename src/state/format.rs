@@ -114,6 +114,11 @@ impl Command {
             {
                 THIRD
             }
+            Self::ReportAllocs { reports, .. }
+                if reports.iter().flat_map(|one| one.tasks.values()).any(|task| task.question.is_some()) =>
+            {
+                THIRD
+            }
             Self::ResizeJob { .. } => THIRD,
             Self::ChangeProject { change: ProjectChange::Name { .. }, .. } => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_3() => {

@@ -139,6 +139,9 @@ pub struct CellRow {
     /// `message` without the command that lets the run continue, if it ends with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
+    /// The question that it asks while it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question: Option<QuestionRow>,
     /// The number of its last attempt; 0 before the first.
     pub attempt: u32,
     /// The allocation of that attempt.
@@ -220,6 +223,25 @@ pub struct AnswerRequest {
     #[serde(default)]
     #[schema(value_type = Object)]
     pub answers: BTreeMap<String, Value>,
+}
+
+/// An open question of a running step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct QuestionRow {
+    /// The `step` of the answer: with a matrix, for example `test.2`.
+    pub step: String,
+    /// The name of the value in `answers`.
+    pub name: String,
+    /// The type of that value.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// What the step asks.
+    pub text: String,
+    /// The answer after the timeout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default: Option<String>,
+    /// The time of its timeout.
+    pub until: Time,
 }
 
 /// Pauses, resumes or cancels runs.

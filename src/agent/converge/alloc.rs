@@ -116,7 +116,7 @@ impl Alloc {
         self.tasks.values_mut().for_each(|task| task.doubted = task.live);
     }
 
-    fn spec_of(&self, task: &TaskName) -> Option<&TaskSpec> {
+    pub(super) fn spec_of(&self, task: &TaskName) -> Option<&TaskSpec> {
         self.assignment.spec.tasks.iter().find(|spec| spec.name == *task)
     }
 
@@ -145,6 +145,7 @@ impl Alloc {
             && !self.cut_off
             && self.failing.is_none()
             && self.outcome.is_none()
+            && !self.is_step_done()
     }
 
     /// Restarts the tasks whose shared network ended with the task that owned it. Returns those

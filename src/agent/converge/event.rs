@@ -10,6 +10,7 @@ use crate::model::allocation::{AllocReport, Assignment};
 use crate::model::image::Image;
 use crate::model::name::AllocId;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::workflow::StepQuestion;
 
 /// An event for [`AllocReconciler`](super::AllocReconciler).
 #[derive(Debug, Clone)]
@@ -52,6 +53,8 @@ pub(crate) enum Event {
     Stalled { key: TaskKey, silent: Millis },
     /// A task is being started with a flaw that users should know of.
     Warning { key: TaskKey, text: String },
+    /// A step of a run asks a question.
+    Asked { key: TaskKey, question: StepQuestion },
     /// A task's own metrics were read; `error` is empty if that worked.
     Scraped { key: TaskKey, error: String },
     /// The kernel's count of kills for memory was read, in the run that began at `started_at`.

@@ -157,11 +157,15 @@ impl AllocReconciler {
         }
         let (wanted, lingers_until) = (alloc.should_run(), alloc.lingers_until());
         let held = self.held_until(alloc);
+        let waiting = alloc.waiting_for_services();
         alloc
             .tasks
-            .values()
-            .filter(|task| task.op.is_none() && self.up.contains(task.runtime))
-            .filter_map(|task| task.deadline(wanted, lingers_until, held))
+            .iter()
+            .filter(|(_, task)| task.op.is_none() && self.up.contains(task.runtime))
+            .filter_map(|(name, task)| {
+                let held = if waiting.contains(name) { Timestamp(u64::MAX) } else { held };
+                task.deadline(wanted, lingers_until, held)
+            })
             .chain(alloc.cut_off_at())
             .min()
             .map(|at| at.max(now))
@@ -401,13 +405,14 @@ impl AllocReconciler {
             alloc.track_readiness(now);
             let (wanted, lingers) = (alloc.should_run(), now < alloc.lingers_until());
             let (gone, assignment) = (alloc.gone, alloc.assignment.clone());
-            let without_network = alloc.sync_shared_networks();
+            let mut waiting = alloc.sync_shared_networks();
+            waiting.extend(alloc.waiting_for_services());
             for (name, task) in &mut alloc.tasks {
                 if !self.up.contains(task.runtime) {
                     continue;
                 }
                 let key = TaskKey { alloc: id, task: name.clone() };
-                let held = held || without_network.contains(name);
+                let held = held || waiting.contains(name);
                 let situation = DecisionContext { now, should_run: wanted, gone, held, lingers };
                 if let Some(action) = task.decide(key, &assignment, &situation) {
                     if task.op.is_some() && !matches!(action, Action::CancelStart { .. }) {
@@ -439,7 +444,7 @@ impl AllocReconciler {
             if alloc.outcome.is_none() {
                 let nowhere = alloc.tasks.values().all(|t| !self.offered.contains(t.runtime));
                 let complete = alloc.is_batch() && alloc.tasks.values().all(|task| task.done);
-                alloc.outcome = if complete {
+                alloc.outcome = if complete || (alloc.is_step_done() && alloc.is_down()) {
                     Some(AllocStatus::Complete)
                 } else if !wanted && !alloc.only_cut_off() && (alloc.is_down() || nowhere) {
                     Some(match alloc.failing {

@@ -21,6 +21,7 @@ mod event;
 mod machine;
 mod oom;
 mod start_order;
+mod step_services;
 mod task;
 mod unknown;
 

@@ -89,6 +89,9 @@ impl AllocReconciler {
             Event::Warning { key, text } => {
                 self.update_task(&key, |task, _| task.warning = text);
             }
+            Event::Asked { key, question } => {
+                self.update_task(&key, |task, _| task.state.question = Some(Box::new(question)));
+            }
             Event::Scraped { key, error } => {
                 self.update_task(&key, |task, _| task.state.scrape_error = error);
             }
@@ -266,7 +269,8 @@ impl AllocReconciler {
     fn on_exit(&mut self, now: Timestamp, key: &TaskKey, mut exit: TaskExit) {
         let Some(alloc) = self.allocs.get(&key.alloc) else { return };
         let (wanted, batch) = (alloc.should_run(), alloc.is_batch());
-        let may_end = batch || alloc.assignment.spec.restart.until_success;
+        let may_end = (batch && !alloc.is_step_service(&key.task))
+            || alloc.assignment.spec.restart.until_success;
         // Otherwise nothing would show why it was never ready, or what a run did until its timeout.
         let keep_tail = batch || alloc.never_ready();
         let limit = alloc
@@ -294,6 +298,7 @@ impl AllocReconciler {
             task.reset_checks();
             task.state.phase = TaskPhase::Ended;
             task.state.exit_code = Some(exit.code);
+            task.state.question = None;
             task.state.oom_killed = exit.oom_killed;
             task.state.finished_at = Some(exit.finished_at.unwrap_or(now));
             let (failed, how) = match (wanted && !asked, is_complete) {

@@ -14,6 +14,7 @@ mod checks;
 mod ended;
 mod oom;
 mod restarted;
+mod step_services;
 mod unknown;
 
 use crate::agent::launch_spec::TaskKey;

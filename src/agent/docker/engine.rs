@@ -20,6 +20,7 @@ use super::credentials::NodeCredentials;
 use super::networks::{self, SharedNetworks};
 use super::options::HostAccess;
 use super::pulled::PulledImages;
+use super::warm::WarmPool;
 use super::{adopt, create, exec, files, images, logs, registry, usage};
 use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
@@ -75,6 +76,7 @@ pub(crate) struct Docker {
     pulled: Arc<PulledImages>,
     usage: Arc<usage::ContainerUsage>,
     pub(super) anonymous: Arc<AnonymousVolumes>,
+    pub(super) warm: Arc<WarmPool>,
 }
 
 /// Settings of the runtime.
@@ -132,8 +134,17 @@ impl Docker {
         let files = Arc::new(ConfigFiles::in_directory(settings.allowed.config_dir.clone()));
         let pulled = Arc::new(PulledImages::open(&settings.data_dir, settings.image_gc_threshold));
         let anonymous = Arc::new(AnonymousVolumes::open(&settings.data_dir));
-        let this =
-            Self { engine, settings, networks, files, pulled, usage: Arc::default(), anonymous };
+        let warm = WarmPool::of(&settings.data_dir);
+        let this = Self {
+            engine,
+            settings,
+            networks,
+            files,
+            pulled,
+            usage: Arc::default(),
+            anonymous,
+            warm,
+        };
         this.publish_networks().await;
         Ok((this, facts))
     }
@@ -152,6 +163,7 @@ impl Docker {
     ) -> Result<Vec<(ListedTask, Option<i64>)>, RuntimeError> {
         let list = self.engine.list(true, size, &owned_by(owner, &[])).await?;
         super::temporary::remove_abandoned(&self.engine, &list).await;
+        self.remove_unused_warm(&list).await;
         let found = list.into_iter().filter_map(|container| {
             let labels = container.labels?;
             let key = key_of(|label| labels.get(label))?;
@@ -166,7 +178,7 @@ impl Docker {
         Ok(found.collect())
     }
 
-    async fn condition(&self, handle: &str) -> Result<TaskCondition, RuntimeError> {
+    pub(super) async fn condition(&self, handle: &str) -> Result<TaskCondition, RuntimeError> {
         let state = match self.engine.inspect(handle).await {
             Ok(container) => container.state.unwrap_or_default(),
             Err(RuntimeError::NotFound(_)) => return Ok(TaskCondition::Absent),
@@ -233,7 +245,7 @@ impl Runtime for Docker {
             self.networks.remove_unused(&self.engine, owner).await;
             self.files.remove_unused(&self.engine, owner).await;
             let list = self.list_sized(owner, false).await?;
-            Ok(list.into_iter().map(|(found, _)| found).collect())
+            Ok(list.into_iter().map(|(found, _)| found).chain(self.warm.list(owner)).collect())
         }
         .boxed()
     }
@@ -244,6 +256,7 @@ impl Runtime for Docker {
         since: Timestamp,
         sink: mpsc::Sender<RuntimeNotice>,
     ) -> RuntimeFuture<'a, ()> {
+        self.warm.notify(sink.clone());
         async move {
             // Without this filter, the events of health checks would flood the stream.
             let filters = [("type", &["container"][..]), ("event", &["die", "destroy"][..])];
@@ -343,6 +356,9 @@ impl Runtime for Docker {
         order: &'a LaunchSpec,
         reuse: Option<&'a str>,
     ) -> RuntimeFuture<'a, String> {
+        if let Some(step) = order.step.as_ref().filter(|_| order.spec.options.step.warm) {
+            return self.start_warm(order, step).boxed();
+        }
         async move {
             if let Some(handle) = reuse
                 && create::has_same_paths(&self.engine, handle, order, &self.settings.allowed)
@@ -367,16 +383,20 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn working_dir<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, String> {
+    fn working_dir<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, String> {
+        let handle = self.warm.container(key, handle);
         files::working_dir(&self.engine, handle).boxed()
     }
 
     fn stop<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         grace: Duration,
     ) -> RuntimeFuture<'a, ()> {
+        if let Some(attempt) = self.warm.attempt(key, handle) {
+            return self.stop_warm(attempt, grace).boxed();
+        }
         async move {
             // The engine responds only when the container has stopped.
             let engine = self.engine.with_timeout(grace + STOP_MARGIN);
@@ -400,7 +420,26 @@ impl Runtime for Docker {
         super::config_files::signal(&self.engine, handle, name).boxed()
     }
 
-    fn remove<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, ()> {
+    fn release_step<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        handle: &'a str,
+        result: &'a TaskExit,
+    ) -> RuntimeFuture<'a, ()> {
+        match self.warm.attempt(key, handle) {
+            Some(attempt) => self.release_warm(attempt, result.clone()).boxed(),
+            None => std::future::ready(Ok(())).boxed(),
+        }
+    }
+
+    fn released_step(&self, key: &TaskKey, handle: &str) -> Option<TaskExit> {
+        self.warm.result(key, handle)
+    }
+
+    fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, ()> {
+        if let Some(attempt) = self.warm.attempt(key, handle) {
+            return self.remove_warm(attempt).boxed();
+        }
         async move {
             let keeps = self.anonymous.are_at_risk(&self.engine, handle).await?;
             create::remove(&self.engine, handle, !keeps).await
@@ -408,87 +447,107 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn inspect<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, TaskCondition> {
+    fn inspect<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        handle: &'a str,
+    ) -> RuntimeFuture<'a, TaskCondition> {
+        if let Some(attempt) = self.warm.attempt(key, handle) {
+            return self.inspect_warm(attempt).boxed();
+        }
         self.condition(handle).boxed()
     }
 
     fn logs<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         query: LogQuery,
         sink: mpsc::Sender<OutputLine>,
     ) -> RuntimeFuture<'a, ()> {
+        if let Some(attempt) = self.warm.attempt(key, handle) {
+            return self.warm_logs(attempt, query, sink).boxed();
+        }
         logs::lines(&self.engine, handle, query, sink).boxed()
     }
 
     fn output<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
     ) -> RuntimeFuture<'a, Option<LogFiles>> {
+        if let Some(attempt) = self.warm.attempt(key, handle) {
+            return std::future::ready(Ok(Some(self.warm.log_files(&attempt)))).boxed();
+        }
         logs::output(&self.engine, handle).boxed()
     }
 
-    fn groups(&self, _: &TaskKey, handle: &str) -> Vec<String> {
+    fn groups(&self, key: &TaskKey, handle: &str) -> Vec<String> {
+        let handle = self.warm.container(key, handle);
         self.usage.groups(&self.engine, handle)
     }
 
     fn exec<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         order: ExecSpec,
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
     ) -> RuntimeFuture<'a, i32> {
+        let handle = self.warm.container(key, handle);
         exec::run(&self.engine, handle, order, input, output).boxed()
     }
 
     fn stat<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         path: &'a str,
     ) -> RuntimeFuture<'a, FileInfo> {
+        let handle = self.warm.container(key, handle);
         files::stat(&self.engine, handle, path).boxed()
     }
 
     fn read_files<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         path: &'a str,
         output: mpsc::Sender<ExecOutput>,
     ) -> RuntimeFuture<'a, ()> {
+        let handle = self.warm.container(key, handle);
         files::read(&self.engine, handle, path, output).boxed()
     }
 
     fn find_files<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         dir: &'a str,
         pattern: &'a PathPattern,
     ) -> RuntimeFuture<'a, Vec<PathBuf>> {
+        let handle = self.warm.container(key, handle);
         files::find(&self.engine, handle, dir, pattern).boxed()
     }
 
     fn write_files<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
         path: &'a str,
         input: mpsc::Receiver<ExecInput>,
     ) -> RuntimeFuture<'a, ()> {
+        let handle = self.warm.container(key, handle);
         files::write(&self.engine, handle, path, input).boxed()
     }
 
     fn container_address<'a>(
         &'a self,
-        _: &'a TaskKey,
+        key: &'a TaskKey,
         handle: &'a str,
     ) -> RuntimeFuture<'a, Option<IpAddr>> {
+        let handle = self.warm.container(key, handle);
         async move {
             let mut container = self.engine.inspect(handle).await?;
             let mode =
@@ -519,7 +578,11 @@ impl Runtime for Docker {
         &'a self,
         tasks: &'a [(TaskKey, String)],
     ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>> {
-        self.usage.samples(&self.engine, tasks).boxed()
+        let tasks: Vec<_> = tasks
+            .iter()
+            .map(|(key, handle)| (key.clone(), self.warm.container(key, handle).to_owned()))
+            .collect();
+        async move { self.usage.samples(&self.engine, &tasks).await }.boxed()
     }
 
     fn disk_used<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, BTreeMap<TaskKey, u64>> {

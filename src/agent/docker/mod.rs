@@ -28,6 +28,7 @@ mod reuse;
 mod subpaths;
 mod usage;
 mod volumes;
+mod warm;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, DockerSettings, EngineFacts};

@@ -10,6 +10,7 @@ use tokio::task::AbortHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
+use super::questions::QuestionRelay;
 use super::refresh::FileRefresh;
 use super::runs::StepWatchdog;
 use super::secrets::SecretRenewal;
@@ -18,7 +19,7 @@ use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::Runtime;
 use crate::model::job::TaskSpec;
 
-const HOOKS: &[&dyn TaskHook] = &[&StepWatchdog, &SecretRenewal, &FileRefresh];
+const HOOKS: &[&dyn TaskHook] = &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh];
 
 pub(super) trait TaskHook: Sync {
     /// Unique among the hooks.

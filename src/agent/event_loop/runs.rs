@@ -13,6 +13,7 @@ use crate::model::job::TaskSpec;
 
 /// The work to do when an inspection finds that a step has exited.
 pub(super) struct ExitHandler {
+    key: TaskKey,
     step: Step,
     /// Its watchdog and its periodic checkpoint upload.
     watchdog: Option<AbortHandle>,
@@ -24,7 +25,14 @@ impl ExitHandler {
         if let Some(watchdog) = self.watchdog {
             watchdog.abort();
         }
-        self.step.end(runtime, handle, exit, self.was_stopped).await
+        if let Some(result) = runtime.released_step(&self.key, handle) {
+            return result;
+        }
+        let result = self.step.end(runtime, handle, exit, self.was_stopped).await;
+        if let Err(error) = runtime.release_step(&self.key, handle, &result).await {
+            tracing::warn!(task = %self.key, %error, "can't free the container of a step");
+        }
+        result
     }
 }
 
@@ -33,7 +41,7 @@ impl EventLoop {
     pub(super) fn step(&self, key: &TaskKey) -> Option<Step> {
         let known = self.converge.allocs().get(&key.alloc)?;
         let attempt = known.assignment.grant.attempt.clone().filter(|_| known.outcome.is_none())?;
-        Some(self.steps.step(key.clone(), attempt))
+        (!known.is_step_service(&key.task)).then(|| self.steps.step(key.clone(), attempt))
     }
 
     /// None if the task is no step, its exit was handled already, or servers would refuse its files.
@@ -41,6 +49,7 @@ impl EventLoop {
         let known = self.converge.allocs().get(&key.alloc).filter(|known| !known.gone)?;
         let task = known.tasks.get(&key.task).filter(|task| !task.has_exited())?;
         Some(ExitHandler {
+            key: key.clone(),
             step: self.step(key)?,
             watchdog: self.hooks.abort_handle(&StepWatchdog, key),
             was_stopped: task.is_being_stopped(),

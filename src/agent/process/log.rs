@@ -25,17 +25,17 @@ fn file(dir: &Path, number: usize) -> PathBuf {
 
 /// A line of a task's output, or a part of one that is too long.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct OutputFragment {
-    pub(super) stderr: bool,
+pub(crate) struct OutputFragment {
+    pub(crate) stderr: bool,
     /// Without the line ending.
-    pub(super) text: Vec<u8>,
+    pub(crate) text: Vec<u8>,
     /// Whether the line continues in the next part.
-    pub(super) more: bool,
+    pub(crate) more: bool,
 }
 
-/// Writes lines to the log; used by the shim.
+/// Writes lines to the log; used by the shim, and for warm containers.
 #[derive(Debug)]
-pub(super) struct RotatingLogWriter {
+pub(crate) struct RotatingLogWriter {
     dir: PathBuf,
     file: File,
     bytes: u64,
@@ -43,7 +43,7 @@ pub(super) struct RotatingLogWriter {
 
 impl RotatingLogWriter {
     /// Continues at the end of the existing files.
-    pub(super) fn open(dir: &Path) -> io::Result<Self> {
+    pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         let file = File::options().create(true).append(true).open(file(dir, 0))?;
         let bytes = file.metadata()?.len();
@@ -51,7 +51,7 @@ impl RotatingLogWriter {
     }
 
     /// Writes one line. Errors are ignored, since the task must not block because of its log.
-    pub(super) fn line(&mut self, at: u64, piece: &OutputFragment) {
+    pub(crate) fn line(&mut self, at: u64, piece: &OutputFragment) {
         let stream = 1 + u8::from(piece.stderr) + 2 * u8::from(piece.more);
         let mut line = format!("{at} {stream} ").into_bytes();
         line.extend_from_slice(&piece.text);
@@ -116,7 +116,7 @@ pub(super) fn copy(from: impl io::Read, stderr: bool, mut write: impl FnMut(Outp
 }
 
 /// The log files, for readers.
-pub(super) fn files(dir: &Path) -> LogFiles {
+pub(crate) fn files(dir: &Path) -> LogFiles {
     LogFiles::new(file(dir, 0), OLD_FILES, parse)
 }
 

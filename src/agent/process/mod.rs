@@ -14,7 +14,7 @@ mod exec;
 mod files;
 mod inherited;
 mod launcher;
-mod log;
+pub(super) mod log;
 mod pid;
 mod runtime;
 mod shim;

@@ -8,6 +8,7 @@ mod watchdog;
 mod collect;
 mod merge;
 mod outputs;
+mod questions;
 mod shared;
 mod spool;
 mod step;

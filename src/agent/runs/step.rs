@@ -70,6 +70,7 @@ impl Step {
         for (name, file) in SharedDir::VARIABLES {
             order.environment.insert(name.to_owned(), place.join(file).display().to_string());
         }
+        self.add_ask(&mut order, &place).await.map_err(RuntimeError::Failed)?;
         order.step = Some(prepared);
         Ok((order, warning))
     }

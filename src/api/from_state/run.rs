@@ -16,7 +16,9 @@ use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
 use crate::view::backfill::BackfillStatus;
 use crate::view::reason::Render;
-use crate::view::run::{CellRow, Ledger, LedgerRow, RunRow, RunStatus, ScheduleRow, StepRow};
+use crate::view::run::{
+    CellRow, Ledger, LedgerRow, QuestionRow, RunRow, RunStatus, ScheduleRow, StepRow,
+};
 use crate::view::time::Time;
 
 /// Times up to this long from now are shown without a date.
@@ -114,6 +116,7 @@ fn wait_message(state: &State, now: Timestamp, run: &Run) -> Message {
     let mut messages = open.filter_map(|((step, known), index)| {
         let waits = |cell: &Cell| {
             matches!(cell.status, StepStatus::Queued | StepStatus::Waiting | StepStatus::Retrying)
+                || state.open_question(cell).is_some()
         };
         let (_, cell) = known.cells.iter().find(|(_, cell)| waits(cell))?;
         let message = cell_message(state, now, run, index, cell);
@@ -126,6 +129,9 @@ fn wait_message(state: &State, now: Timestamp, run: &Run) -> Message {
 /// Why a cell is in its state, or what it waits for.
 fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Message {
     let Some(step) = run.workflow.steps.get(usize::from(index)) else { return Message::default() };
+    if let Some(question) = question(state, run, index, cell) {
+        return of_question(now, run, question);
+    }
     let project = &run.id.job.project;
     match (cell.status, &step.action) {
         (StepStatus::Queued, _) if run.paused => {
@@ -230,6 +236,27 @@ fn of_gate(
     }
 }
 
+fn question(state: &State, run: &Run, index: u16, cell: &Cell) -> Option<QuestionRow> {
+    let (open, until) = state.open_question(cell)?;
+    let spec = run.workflow.steps.get(usize::from(index))?.question(&open.asked.name)?;
+    Some(QuestionRow {
+        step: run.label(index, open.cell),
+        name: open.asked.name.clone(),
+        kind: spec.kind.as_str().to_owned(),
+        text: open.asked.text.clone(),
+        default: spec.default.clone(),
+        until: until.into(),
+    })
+}
+
+fn of_question(now: Timestamp, run: &Run, question: QuestionRow) -> Message {
+    let QuestionRow { step, name, text, default, until, .. } = question;
+    let then = default.map(|value| format!(", then takes {value:?}")).unwrap_or_default();
+    let summary = format!("asks {text:?} and waits until {}{then}", format_time(now, until.0));
+    let command = format!("orch runs signal {} {step} --answer {name}=VALUE", run.id);
+    Message::with_command(summary, "", command)
+}
+
 /// The tree of a run.
 pub(crate) fn status(state: &State, now: Timestamp, run: &Run) -> RunStatus {
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
@@ -278,6 +305,7 @@ fn step_row(
                 summary: message.summary,
                 attempt: cell.attempt,
                 cache: super::cache::status(cell),
+                question: question(state, run, index, cell),
                 allocation: alloc.map(|alloc| alloc.to_string()),
                 node: alloc
                     .and_then(|alloc| state.alloc(alloc))

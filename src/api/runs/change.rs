@@ -145,7 +145,7 @@ async fn read_status(context: &Context, id: &RunId) -> Result<Indexed<RunStatus>
     Ok(Indexed(view.applied_index, run::status(&view.state, context.clock.now(), known)))
 }
 
-/// Answers a step that waits for approval or a signal.
+/// Answers a step that waits for approval or a signal, or the question of a running step.
 #[utoipa::path(
     post, path = "/v1/runs/{id}/answer", tag = "runs",
     params(("id" = String, Path, description = "The run, for example release.12"), ProjectWrite, WriteHeaders),

@@ -14,6 +14,7 @@ use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::BackfillPlan;
+use crate::model::workflow::StepQuestion;
 use crate::state::Command;
 use crate::state::runs::cache::CacheLookup;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
@@ -90,6 +91,21 @@ pub(super) const CASES: &[Case] = &[
             CacheLookup { run: first("web"), step: 0, files: query.files(&[]), cells }
         });
         lookup.map(RunChange::Cache).map(change).into_iter().collect()
+    }),
+    case("256 cells that each ask a question of 4 KiB", |cluster| {
+        let keys = "matrix: { i: '${{ 256 }}' }, command: x, questions: { a: {} }";
+        let file = format!("{{ job: web, steps: {{ web: {{ {keys} }} }} }}");
+        cluster.apply([submit(spec(&file)), start("web")]);
+        place_all(cluster, "web");
+        let live: Vec<_> = cluster.live("web").into_iter().take(cluster.size(256)).collect();
+        let mut command = report(parsed("n0"), &live, AllocStatus::Running);
+        if let Command::ReportAllocs { reports, .. } = &mut command {
+            for task in reports.iter_mut().flat_map(|one| one.tasks.values_mut()) {
+                let (name, text) = ("a".to_owned(), "?".repeat(4095));
+                task.question = Some(Box::new(StepQuestion { number: 1, name, text }));
+            }
+        }
+        vec![command]
     }),
     case("cancel a run of 100,000 cells", |cluster| {
         large_run(cluster);

@@ -118,8 +118,9 @@ The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
   orch runs reject release.12 ship")]
     Reject(AnswerArgs),
     /// Tell a step that waits for it that something has happened
-    #[command(after_help = "Example:
-  orch runs signal import.3 delivered --answer rows=20000")]
+    #[command(after_help = "Examples:
+  orch runs signal import.3 delivered --answer rows=20000
+  orch runs signal tidy.1 prune --answer keep=7   answer the question of a running step")]
     Signal(AnswerArgs),
     /// Start no further steps; what runs goes on
     #[command(after_help = "Examples:

@@ -168,9 +168,10 @@ fn kinds(kinds: &BTreeMap<String, ValueKind>) -> Value {
 
 fn run(map: &mut Map<String, Value>, step: &TaskStep) {
     put_unless_empty(map, "run", json!(step.run));
-    for one in &step.spec.tasks {
+    if let Some(one) = step.spec.tasks.first() {
         map.extend(task(one, labels(one)));
     }
+    super::step_options::add(map, &step.spec.tasks);
     put_unless_empty(map, "outputs", kinds(&step.outputs));
     for (key, amount) in &step.resources {
         map.entry("resources").or_insert(Value::Null)[key] = json!(amount);
@@ -182,7 +183,7 @@ fn run(map: &mut Map<String, Value>, step: &TaskStep) {
     put_unless_empty(map, "heartbeat", step.heartbeat.map_or(Value::Null, duration));
 }
 
-fn labels(task: &TaskSpec) -> BTreeMap<&str, &str> {
+pub(super) fn labels(task: &TaskSpec) -> BTreeMap<&str, &str> {
     task.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }
 

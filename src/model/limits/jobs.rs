@@ -121,6 +121,14 @@ pub const STEPS_MAX: usize = 500;
 pub const RUN_VALUES_MAX: usize = 100;
 /// Bytes of all inputs of a run, or of all outputs of a step.
 pub const RUN_VALUES_BYTES_MAX: usize = 64 << 10;
+/// Bytes of a question of a running step, and of its answer.
+pub const QUESTION_BYTES_MAX: usize = 4096;
+/// Idle warm containers on a node; the one that was idle longest is removed.
+pub const WARM_CONTAINERS_MAX: usize = 16;
+/// How long a warm container stays idle, in milliseconds.
+pub const WARM_IDLE_MS: u64 = 5 * 60 * 1000;
+/// Steps that one warm container runs.
+pub const WARM_STEPS_MAX: u32 = 1000;
 /// The default of `cleanup_timeout`, in milliseconds.
 pub const CLEANUP_MS_DEFAULT: u64 = 5 * 60 * 1000;
 /// Triggers of one workflow.

@@ -49,6 +49,9 @@ impl TaskStep {
                 path_problem(dir).map_or(Ok(()), |why| Err(format!("working_dir: {why}")))?;
             }
         }
+        if spec.has_step_services() {
+            Arc::make_mut(&mut spec).share_step_network();
+        }
         let has_any = |task: &TaskSpec| {
             let mut any = false;
             let looked: Result<(), ()> = Self::texts(&mut task.clone(), |_, text| {
@@ -70,7 +73,7 @@ impl TaskStep {
                     _ => Ok(()),
                 }
             })?;
-            if let Some(run) = &self.run {
+            if let Some(run) = self.run.as_ref().filter(|_| !task.options.step.service) {
                 let filled = script::fill(run, scope).map_err(|error| format!("run {error}"))?;
                 task.entrypoint = Some(Self::SHELL.map(str::to_owned).to_vec());
                 task.command = vec![filled.0];

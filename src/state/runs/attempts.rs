@@ -119,6 +119,7 @@ impl ApplyContext<'_> {
             files,
             optional_files,
             before: earlier.allocs.clone(),
+            answer: None,
             outputs: !task.outputs.is_empty(),
             artifacts,
             heartbeat: task.heartbeat,
@@ -248,6 +249,7 @@ impl ApplyContext<'_> {
     /// Handles a report on an attempt.
     pub(crate) fn handle_attempt_report(&mut self, alloc: &Allocation) {
         let Some((id, step, cell)) = cell_of(alloc) else { return };
+        self.track_question(&id, (step, cell), alloc.id);
         let is_last = |run: &Arc<Run>| {
             let state = run.cell(step, cell);
             state.is_some_and(|cell| {
@@ -273,7 +275,10 @@ impl ApplyContext<'_> {
         let is_format_2 = self.state.is_format_2();
         if !is_format_2
             && alloc.grant.attempt.as_ref().is_some_and(|attempt| !attempt.artifacts.is_empty())
-            && alloc.tasks.values().any(|task| task.exit_code.is_some())
+            && alloc
+                .tasks
+                .iter()
+                .any(|(name, task)| name.as_str() == of_step.name && task.exit_code.is_some())
         {
             self.change_cell(&mut run, step, cell, |cell| cell.artifacts_of = Some(alloc.id));
         }
@@ -354,6 +359,9 @@ impl ApplyContext<'_> {
 
     /// Stops the attempt at a cell that has used up its time.
     pub(super) fn time_out(&mut self, run: &mut Run, step: u16, cell: u32) {
+        if self.time_out_question(run, step, cell) {
+            return;
+        }
         let alloc = run.cell(step, cell).and_then(|cell| cell.allocs.first().copied());
         self.change_cell(run, step, cell, |cell| cell.due = None);
         if let Some(alloc) = alloc {

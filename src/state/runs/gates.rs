@@ -158,6 +158,9 @@ impl ApplyContext<'_> {
         by: &str,
     ) -> Result<Reply, Rejected> {
         let mut run = self.require_run(id)?;
+        if let Some(cell) = super::questions::asking_cell(&run, name) {
+            return self.answer_question(run, cell, yes.then_some(answers), (name, by));
+        }
         let refused = |code, why: String| Err(Rejected::new(code, why));
         let workflow = run.workflow.clone();
         let Some((index, step)) = workflow.step(name) else {

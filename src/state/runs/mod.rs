@@ -19,6 +19,7 @@ mod groups;
 mod outputs;
 mod pause_after;
 mod resources;
+mod questions;
 mod retry;
 mod run;
 mod run_groups;

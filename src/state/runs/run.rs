@@ -20,7 +20,7 @@ use crate::model::time::Timestamp;
 use crate::model::trace::SpanContext;
 use crate::model::work;
 use crate::model::workflow::{
-    OverlapPolicy, RequiredOutcome, StepAction, StepDependency, Workflow,
+    OpenQuestion, OverlapPolicy, RequiredOutcome, StepAction, StepDependency, Workflow,
 };
 use crate::state::codec;
 use crate::state::images::ImagePins;
@@ -211,6 +211,9 @@ pub struct Cell {
     /// Its timer: the end of a delay, or its timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<Timestamp>,
+    /// The question of its attempt that waits for an answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question: Option<Arc<OpenQuestion>>,
     /// Its concurrency group, and when it requested a slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<(String, u64)>,

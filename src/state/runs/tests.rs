@@ -6,6 +6,7 @@ mod child_jobs;
 mod cleanup;
 mod conditions;
 mod patterns;
+mod questions;
 mod results;
 mod traces;
 mod triggers;

@@ -135,6 +135,7 @@ fn options_are_read_back_and_need_format_2() {
     let address = "127.0.0.1".parse().unwrap();
     task.options = TaskOptions {
         image_check: None,
+        step: Default::default(),
         fetch: Vec::new(),
         scratch: Default::default(),
         network_of: None,

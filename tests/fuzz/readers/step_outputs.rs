@@ -1,9 +1,14 @@
-//! What a step writes to `$ORCH_OUTPUT`.
+//! What a step writes to `$ORCH_OUTPUT`, and as a question.
 
 use orch::agent::parse_outputs;
+use orch::model::limits::QUESTION_BYTES_MAX;
+use orch::model::workflow::StepQuestion;
 
 /// What is accepted can be written as values of several lines, and reads the same.
 pub fn feed(data: &[u8]) {
+    if let Some(StepQuestion { name, text, .. }) = StepQuestion::parse(1, data) {
+        assert!(name.len() + text.len() <= QUESTION_BYTES_MAX && !text.contains('\n'));
+    }
     let Ok(text) = str::from_utf8(data) else { return };
     let Ok(outputs) = parse_outputs(text) else { return };
     // Longer than any line.

@@ -6,6 +6,7 @@ mod cache;
 mod gates;
 mod patterns;
 mod results;
+mod step_options;
 mod steps;
 mod triggers;
 

@@ -17,6 +17,7 @@
     valueText,
   } from '../lib/words';
   import Logs from './Logs.svelte';
+  import Question from './Question.svelte';
   import State from './State.svelte';
   import Table from './Table.svelte';
 
@@ -53,6 +54,7 @@
 </script>
 
 {#snippet ofCell()}
+  {#if cell?.question}<Question {run} {step} question={cell.question} />{/if}
   {#if cell?.attempt}
     <dt>Attempt</dt>
     <dd>
