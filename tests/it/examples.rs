@@ -93,6 +93,8 @@ fn a_todo_list_is_made_tested_shipped_and_served() {
     cluster.orch(&["runs", "start", "todo-app", "-i", "list=<b>cake, call Ada"]).ok();
     let next = page(&cluster, "todo", "/");
     assert!(next.contains("&lt;b>cake<li>") && next.contains("call Ada"), "{next}");
+    cluster.orch(&["runs", "start", "todo-app"]).ok().says(&["cached from todo-app.1"]);
+    assert!(page(&cluster, "todo", "/").contains("water the plants"));
 }
 
 #[test]
@@ -102,7 +104,7 @@ fn five_hundred_sensors_are_collected_summed_up_and_shown() {
     cluster.submit(&workflow("sensors.yaml"));
     let schedules = cluster.orch(&["runs", "schedules", "-o", "json"]).ok().json();
     assert_eq!(schedules[0]["job"], "sensors");
-    cluster.orch(&["runs", "start", "sensors", "-i", "limit=0"]).ok();
+    cluster.orch(&["runs", "start", "sensors", "-i", "limit=0"]).ok().says(&["cache miss"]);
     let page = page(&cluster, "sensor-page", "/");
     assert!(page.contains("500 sensors, 500 above 0"), "{page}");
 }
@@ -134,6 +136,7 @@ fn a_release_waits_for_approval_and_comes_back_if_it_is_not_healthy() {
         .replace("https://chat.example.org/hooks/releases", &address)
         .replace("for: 15m", "for: 1s")
         .replace("every: 10s", "every: 1s");
+    assert_eq!(text.matches("gate: check").count(), 11);
     let release = |file: &str, version: &str, state: &str| {
         let (file, input) = (cluster.job_file(file), format!("version={version}"));
         cluster.orch(&["run", "--detach", &file, "-i", &input]).ok();
@@ -160,10 +163,13 @@ fn a_release_waits_for_approval_and_comes_back_if_it_is_not_healthy() {
         format!("# {only_workflow}").replace("[records, consent, audit-trail]", "[records]");
     let unsafe_release = only_workflow
         .replace("\"critical\": 0", "\"critical\": 3")
+        .replace("timeout: 5m", "timeout: 1s")
         .replace("on_failure:", "x-unused:");
     let run = cluster.orch(&["run", &cluster.job_file(&unsafe_release), "-i", "version=4.3.1"]);
     run.code(1).says(&[
         "3 critical findings",
+        "cached from health-release.1",
+        "cache miss: inputs changed since health-release.1",
         "objections skipped: quality was skipped",
         "records skipped",
     ]);

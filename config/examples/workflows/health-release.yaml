@@ -2,6 +2,9 @@
 # and medical safety have agreed, and there was time to object. It goes out one service after the
 # other, is watched until it is healthy, and comes back by itself if it is not.
 #
+# Each of its eleven phases ends with a gate that repeats the phase until it passes. The budget
+# limits what these loops can spend, and cached phases only run if their inputs have changed.
+#
 #   orch run --detach config/examples/workflows/health-release.yaml -i version=4.3.0
 #   orch runs approve health-release.1 quality --answer ticket=HP-812
 #   orch runs approve health-release.1 safety --answer replicas=2
@@ -40,10 +43,116 @@ stop_signal: SIGKILL
 job: health-release
 inputs:
   version: string                                # required
+budget: { cost: 500, tokens: 50000, warn: [80%, 95%], else: approve }
 on_failure: { webhook: "https://chat.example.org/hooks/releases" }
 
 steps:
+  # --- 1. intake: not cached, since the tickets come from outside ---
+
+  intake:
+    image: registry.example.org/tools/build:3
+    run: |
+      printf '%s\n' 'export records' 'withdraw consent' > tickets.txt
+      echo "tickets=$(wc -l < tickets.txt)" >> "$ORCH_OUTPUT"
+    outputs: { tickets: number }
+    artifacts: tickets.txt
+
+  accepted:
+    needs: intake
+    gate: check
+    until: steps.intake.tickets > 0
+    redo: intake
+    every: 10s
+    timeout: 30m
+
+  # --- 2. requirements: cached while the tickets are the same ---
+
+  requirements:
+    needs: accepted
+    image: registry.example.org/tools/build:3
+    run: |
+      sed 's/^/patients can /' tickets.txt > requirements.txt
+      echo tokens=1200 >> "$ORCH_USAGE"
+      echo "count=$(wc -l < requirements.txt)" >> "$ORCH_OUTPUT"
+    outputs: { count: number }
+    artifacts: requirements.txt
+    cache: { for: 7d }
+
+  specified:
+    needs: requirements
+    gate: check
+    until: steps.requirements.count >= steps.intake.tickets
+    redo: requirements
+    every: 10s
+    timeout: 30m
+
+  # --- 3. risks ---
+
+  risks:
+    needs: specified
+    image: registry.example.org/tools/build:3
+    run: |
+      sed 's/$/: mitigated by a second login/' requirements.txt > risks.txt
+      echo tokens=2500 >> "$ORCH_USAGE"
+      echo "open=$(grep -vc mitigated risks.txt)" >> "$ORCH_OUTPUT"
+    outputs: { open: number }
+    artifacts: risks.txt
+    cache: { for: 7d }
+
+  mitigated:
+    needs: risks
+    gate: check
+    until: steps.risks.open == 0
+    redo: risks
+    every: 10s
+    timeout: 30m
+
+  # --- 4. design ---
+
+  design:
+    needs: specified
+    image: registry.example.org/tools/build:3
+    run: |
+      sed 's/^/a page on which /' requirements.txt > design.txt
+      echo tokens=4000 >> "$ORCH_USAGE"
+      echo "covered=$(wc -l < design.txt)" >> "$ORCH_OUTPUT"
+    outputs: { covered: number }
+    artifacts: design.txt
+    cache: { for: 7d }
+
+  designed:
+    needs: design
+    gate: check
+    until: steps.design.covered == steps.requirements.count
+    redo: design
+    every: 10s
+    timeout: 30m
+
+  # --- 5. documentation ---
+
+  guide:
+    needs: specified
+    image: registry.example.org/tools/build:3
+    run: |
+      sed 's/^patients/You/' requirements.txt > guide.txt
+      echo tokens=1800 >> "$ORCH_USAGE"
+      echo "covered=$(wc -l < guide.txt)" >> "$ORCH_OUTPUT"
+    outputs: { covered: number }
+    artifacts: guide.txt
+    cache: { for: 7d }
+
+  documented:
+    needs: guide
+    gate: check
+    until: steps.guide.covered == steps.requirements.count
+    redo: guide
+    every: 10s
+    timeout: 30m
+
+  # --- 6. build ---
+
   build:
+    needs: [mitigated, designed]
     image: registry.example.org/tools/build:3
     run: |
       mkdir dist
@@ -51,9 +160,20 @@ steps:
       echo "digest=$(sha256sum dist/manifest.txt | cut -d ' ' -f 1)" >> "$ORCH_OUTPUT"
     outputs: [digest]
     artifacts: dist/
+    cache: true
+
+  built:
+    needs: build
+    gate: check
+    until: size(steps.build.digest) == 64
+    redo: build
+    every: 10s
+    timeout: 30m
+
+  # --- 7. tests ---
 
   test:                                          # 6 cells
-    needs: build
+    needs: built
     image: registry.example.org/tools/build:3
     matrix:
       suite: [records, consent, audit-trail]
@@ -64,10 +184,23 @@ steps:
     run: |
       grep -q ${{ inputs.version }} dist/manifest.txt
       echo ${{ matrix.suite }} on ${{ matrix.database }}: passed | tee result.txt
+      echo "result=$(sed 's/.*: //' result.txt)" >> "$ORCH_OUTPUT"
+    outputs: [result]
     artifacts: result.txt
+    cache: true
+
+  tested:
+    needs: test
+    gate: check
+    until: '!("failed" in steps.test.result)'
+    redo: test
+    every: 10s
+    timeout: 1h
+
+  # --- 8. security: not cached, since new findings appear in old code ---
 
   scan:
-    needs: build
+    needs: built
     image: registry.example.org/tools/scan:1
     run: |
       echo '{ "critical": 0 }' > scan.json
@@ -75,28 +208,49 @@ steps:
     outputs: { critical: number }
     artifacts: scan.json
 
+  scanned:
+    needs: scan
+    gate: check
+    until: steps.scan.critical == 0
+    redo: scan
+    every: 10s
+    timeout: 5m
+    else: continue                               # `findings` then fails the run
+
+  # --- 9. evidence ---
+
   evidence:                                      # kept with the run
-    needs: [build, test, scan]
+    needs: [built, mitigated, documented, tested, scanned]
     image: registry.example.org/tools/build:3
     run: |
       mkdir evidence
       cat test/*/result.txt > evidence/tests.txt
-      cp scan.json dist/manifest.txt evidence
+      cp risks.txt guide.txt scan.json dist/manifest.txt evidence
       sha256sum evidence/* | tee evidence.sha256
+      echo "files=$(wc -l < evidence.sha256)" >> "$ORCH_OUTPUT"
+    outputs: { files: number }
     artifacts: [evidence/, evidence.sha256]
 
-  findings:                                      # fails the run, so that on_failure reports them
+  complete:
     needs: evidence
+    gate: check
+    until: steps.evidence.files == 5
+    redo: evidence
+    every: 10s
+    timeout: 30m
+
+  findings:                                      # fails the run, so that on_failure reports them
+    needs: complete
     when: steps.scan.critical > 0
     image: registry.example.org/tools/scan:1
     run: |
       echo ${{ steps.scan.critical }} critical findings
       exit 1
 
-  # --- two roles agree; each name is that of a token ---
+  # --- 10. approval: two roles agree, each by its token, and there is a way back ---
 
   quality:
-    needs: evidence
+    needs: complete
     when: steps.scan.critical == 0
     gate: approve
     from: [quality]
@@ -104,7 +258,7 @@ steps:
     timeout: 72h
 
   safety:
-    needs: evidence
+    needs: complete
     when: steps.scan.critical == 0
     gate: approve
     from: [medical-safety]
@@ -116,8 +270,6 @@ steps:
     gate: sleep
     for: 15m
 
-  # --- one service after the other ---
-
   before:                                        # what to go back to
     needs: objections
     image: registry.example.org/tools/build:3
@@ -126,8 +278,18 @@ steps:
     run: echo "version=$(wget -qO- http://records:8080/version)" >> "$ORCH_OUTPUT"
     outputs: [version]
 
-  records:
+  revertible:
     needs: before
+    gate: check
+    until: steps.before.version != ""
+    redo: before
+    every: 10s
+    timeout: 30m
+
+  # --- 11. release: one service after the other ---
+
+  records:
+    needs: revertible
     job: records
     set:
       image: registry.example.org/health/records:${{ inputs.version }}

@@ -23,6 +23,7 @@ trigger:
 inputs:
   limit: { type: number, default: 30 }           # warmer sensors are marked
 timeout: 4m
+budget: { cost: 1, requests: 2000, warn: [80%], else: fail }   # of one run, with its retries
 
 steps:
   collect:
@@ -40,6 +41,7 @@ steps:
         value=$(read_sensor "$sensor")
         echo "$hall-$sensor,$value" >> readings.csv
       done
+      echo requests=50 >> "$ORCH_USAGE"
     artifacts: readings.csv
 
   sum-up:
@@ -58,6 +60,7 @@ steps:
         }' all.csv >> "$ORCH_OUTPUT"
     outputs: { sensors: number, warm: number }
     artifacts: [index.html, all.csv]
+    cache: { for: 1h }                           # while the readings and the limit stay the same
 
   publish:
     needs: sum-up

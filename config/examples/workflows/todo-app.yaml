@@ -18,6 +18,7 @@ stop_signal: SIGKILL                     # it has nothing to finish
 job: todo-app
 inputs:
   list: { type: string, default: "milk, bread, water the plants" }
+budget: { cost: 5, else: fail }          # of one run, at the prices in orch/prices
 
 steps:
   make:
@@ -27,11 +28,13 @@ steps:
       items=$(printf %s ${{ inputs.list }} | sed 's/&/\&amp;/g; s/</\&lt;/g; s/, */<li><input type=checkbox> /g')
       echo "page=<h1>To do</h1><ul><li><input type=checkbox> $items</ul>" >> "$ORCH_OUTPUT"
     outputs: [page]                      # what later steps can read
+    cache: true                          # the same list is not made or tested twice
 
   test:
     needs: make
     image: busybox:1.37
     run: echo ${{ steps.make.page }} | grep -q '<li>'
+    cache: true
 
   ship:                                  # returns when the new version is healthy
     needs: test
