@@ -294,6 +294,12 @@ trigger:                       # what starts runs, beside people; or a list
 concurrency: nightly           # runs of this group take turns; or { group, max } [none]
 outputs:                       # for the step that starts this workflow [none]
   rows: ${{ steps.load.rows }}
+budget:                        # what a run may spend [no limit]
+  cost: 500                    # reserved resources at orch/prices, and cost= in $ORCH_USAGE
+  tokens: 50000                # any other name in $ORCH_USAGE
+  warn: [80%, 95%]             # an event and an alert at each [80%, 95%]
+  else: approve                # at a limit: fail, or wait for a higher one [fail]
+
 cleanup_timeout: 10m           # for steps that need ended, after a timeout or a cancel [5m]
 
 steps:                         # a step has every key of a task, and these
@@ -307,6 +313,8 @@ steps:                         # a step has every key of a task, and these
     heartbeat: 5m              # longer without output or a touched $ORCH_HEARTBEAT, and it has failed
                                # [never]
     timeout: 1h                # longest time of one attempt [none]
+    budget: { cost: 20 }       # for all its cells and attempts [no limit]
+    estimate: { cost: 0.5 }    # of one attempt [the most of the last 5]
     retry:                     # or a number of attempts [none]
       attempts: 3              # [1]
       delay: 5s..5m            # before each, doubling [1s..5m]

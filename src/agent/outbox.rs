@@ -151,7 +151,7 @@ fn text_bytes(report: &AllocReport) -> usize {
         let exits = task.exits.iter().flat_map(|exits| &exits.last).map(|exit| &exit.reason);
         let texts = checks.map(|result| &result.message).chain(exits).chain([&task.scrape_error]);
         let texts = texts.chain(task.question.iter().flat_map(|asked| [&asked.name, &asked.text]));
-        let said: usize = texts.map(String::len).sum();
+        let said: usize = texts.chain(task.usage.0.keys()).map(String::len).sum();
         let volumes = task.image.iter().flat_map(|image| &image.config.volumes);
         task.error.len() + task.output_tail.len() + said + volumes.map(String::len).sum::<usize>()
     };

@@ -22,6 +22,7 @@ use crate::model::job::{HealthCheck, TaskSpec};
 use crate::model::log_match::FieldCondition;
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
+use crate::model::workflow::budget::Amounts;
 use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};
 
 /// Why an operation of a runtime failed.
@@ -102,6 +103,9 @@ pub struct TaskExit {
     /// Steps of runs: why its files could not be stored; empty if they were.
     #[serde(default)]
     pub unkept: String,
+    /// Steps of runs: the totals of `$ORCH_USAGE`.
+    #[serde(default)]
+    pub usage: Amounts,
 }
 
 /// One line of a task's output.

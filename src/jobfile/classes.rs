@@ -48,6 +48,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas autoscale per completions parallelism", QUOTA),
     ("job", "priority", Bounded("`--max-priority`")),
+    ("job", "budget", Harmless),
     ("job", "labels", Bounded("a `marathon.id` counts for the project that had it first")),
     ("task", "entrypoint command args env_file ports networks resources limits deploy cpus config \
               tmpfs user working_dir stop_signal stop_grace_period cap_drop read_only pull_policy \
@@ -146,6 +147,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("steps", "job set", JOBS),
     ("steps", "allow_failure", Harmless),
     ("job", "outputs concurrency", Harmless),
+    ("steps", "budget estimate", Harmless),
     ("steps.retry", "attempts delay on", Harmless),
     ("steps", "cache", Harmless),
     ("steps.cache", "for", Harmless),

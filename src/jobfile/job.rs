@@ -191,7 +191,7 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
         item.invalid(report, "applies to jobs with steps only; remove it");
     }
     if !steps && fields.get("trigger").is_none() {
-        for key in ["inputs", "outputs", "concurrency", "on_failure"] {
+        for key in ["inputs", "outputs", "concurrency", "on_failure", "budget"] {
             if let Some(item) = fields.get(key) {
                 item.invalid(report, "applies to jobs with steps or a trigger only; remove it");
             }

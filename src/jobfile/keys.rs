@@ -43,6 +43,7 @@ pub(super) const JOB: &[Key] = &[
     key("per", "node makes it a system job: one replica on every node that fits"),
     key("outputs", "workflows: results of a run, for the step that has started it"),
     key("concurrency", "workflows: runs of this group take turns; a name, or group and max"),
+    key("budget", "workflows: what a run may spend: amounts by name, warn and else"),
     key("timeout", "batch jobs and workflows: a run that takes longer has failed"),
     key(
         "cleanup_timeout",
@@ -124,6 +125,8 @@ pub(super) const STEP: &[Key] = &[
     key("matrix", "one cell for each combination of values: { os: [debian, alpine] }"),
     key("max_parallel", "so many cells run at the same time [default: all]"),
     key("allow_failure", "its failure does not fail the run [default: false]"),
+    key("budget", "what all its cells and attempts may spend: amounts by name, warn and else"),
+    key("estimate", "what one attempt spends, by name [default: the most of the last 5]"),
     key("retry", "further attempts after a failure: a number, or attempts, delay, on [default: 0]"),
     key("timeout", "an attempt that takes longer has failed; how long a gate waits [default: 24h]"),
     key(

@@ -1,5 +1,7 @@
 //! Reads workflows: their inputs, triggers and `on_failure`. `steps` reads the steps.
 
+pub(crate) mod spending;
+
 use std::collections::BTreeMap;
 
 use crate::job::LONGEST_WINDOW;
@@ -154,6 +156,7 @@ pub(super) fn read(
         workflow.triggers = triggers(&item, &workflow, context, report);
     }
     crate::run_keys::read(&mut workflow, fields, report);
+    workflow.budgets = spending::read(fields, report);
     workflow.on_failure = fields.get("on_failure").and_then(|item| read_on_failure(&item, report));
     workflow
 }

@@ -54,6 +54,7 @@ pub const PAGES: &[Page] = pages![
     "workflows"
     "step-cache"
     "steps"
+    "budgets"
     "configuration"
     "secrets"
     "projects"

@@ -16,6 +16,7 @@ use super::resources::Resources;
 use super::run::StepAttempt;
 use super::time::{Millis, Timestamp};
 use super::workflow::StepQuestion;
+use super::workflow::budget::Amounts;
 
 /// A placement of a replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -365,6 +366,9 @@ pub struct TaskState {
     /// Its exits; none before the first one, from agents of release 0.2.0, and below format 3.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exits: Option<Box<ExitLog>>,
+    /// Steps of runs: the totals of `$ORCH_USAGE`; empty below format 3.
+    #[serde(skip_serializing_if = "Amounts::is_empty")]
+    pub usage: Amounts,
     /// Why its own metrics can't be read; empty if they can, and below format 3.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub scrape_error: String,
@@ -450,6 +454,7 @@ impl AllocReport {
     pub fn reduce_to_format_2(&mut self) {
         for task in self.tasks.values_mut() {
             task.exits = None;
+            task.usage.0.clear();
             task.scrape_error.clear();
         }
     }

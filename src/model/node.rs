@@ -69,6 +69,11 @@ impl NodeSpec {
         self.is_at_least_0_3()
     }
 
+    /// Whether its agent reports `$ORCH_USAGE` of steps.
+    pub fn reports_usage(&self) -> bool {
+        self.is_at_least_0_3()
+    }
+
     fn is_at_least_0_3(&self) -> bool {
         !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }

@@ -227,6 +227,14 @@ reasons! {
     "output_ignored" => OutputIgnored { name: Box<str> },
     /// The timeout of its run has passed.
     "run_timed_out" => RunTimedOut,
+    /// A threshold of a budget is reached. Amounts are in millionths.
+    "budget_warning" => BudgetWarning { budget: Box<str>, percent: u8, limit: u64 },
+    /// A limit is exceeded, or would be with its estimate.
+    "budget_exhausted" => BudgetExhausted { budget: Box<str>, spent: u64, estimate: u64, limit: u64 },
+    /// Running steps may still spend the rest of a budget.
+    "budget_reserved" => BudgetReserved { budget: Box<str> },
+    /// A user changed a budget.
+    "budget_set" => BudgetSet { of: Box<str>, limits: Box<str> },
     /// The gate was approved, or got its signal.
     "approved" => Approved { by: Box<str> },
     /// The gate was rejected.

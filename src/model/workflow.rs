@@ -3,6 +3,7 @@
 
 mod backfill;
 mod cache;
+pub mod budget;
 mod fill;
 mod order;
 mod resources;
@@ -58,6 +59,9 @@ pub struct Workflow {
     /// The time for cleanup steps after a timeout or a cancel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cleanup_timeout: Option<Millis>,
+    /// The budgets of its runs and steps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budgets: Option<Box<budget::WorkflowBudgets>>,
     /// The webhook that is notified of a failed run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<WebhookTarget>,
@@ -571,6 +575,7 @@ impl Workflow {
     pub fn needs_format_3(&self) -> bool {
         let mut needs = self.steps.iter().flat_map(|step| &step.needs);
         self.cleanup_timeout.is_some()
+            || self.budgets.is_some()
             || self.steps.iter().any(Step::has_newer_expressions)
             || (self.reads_time || self.concurrency.is_some() || !self.outputs.is_empty())
             || self.steps.iter().any(|step| step.allow_failure || step.repeats_job())

@@ -15,6 +15,7 @@ use crate::model::schedule::{MissedRunPolicy, RunTime, Schedule};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepAction;
 use crate::state::format::THIRD;
+use crate::state::budgets::BudgetChange;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Job};
 
@@ -26,6 +27,15 @@ const MISSED_RUN_THRESHOLD: Millis = Millis::from_secs(60);
 /// Proposes to fire the timers that are due.
 pub(super) fn plan_timers(pass: &mut Pass<'_>) {
     let now = pass.inputs.now;
+    match pass.state.budgets().next_check() {
+        Some(at) if at <= now => {
+            pass.plan.commands.push(BudgetChange::Check.into());
+            // It may emit no event.
+            pass.plan.schedule_replan(now + Millis::from_secs(1));
+        }
+        Some(at) => pass.plan.schedule_replan(at),
+        None => {}
+    }
     match pass.state.runs().next_timer() {
         Some(at) if at <= now => {
             let due = RunChange::Timers { up_to: now };

@@ -48,6 +48,16 @@ pub const JOB_RUNS: &str = "orch_job_runs";
 pub const JOB_RUNS_CREATED: &str = "orch_job_runs_created_total";
 /// Steps of the active runs, or else of the last run, by `state`.
 pub const JOB_STEPS: &str = "orch_job_steps";
+/// Gates of the active runs that wait.
+pub const JOB_GATES: &str = "orch_job_waiting_gates";
+/// Cost of the workflow's own steps.
+pub const JOB_COST: &str = "orch_job_cost_total";
+/// Other amounts that its steps have reported, by `usage`.
+pub const JOB_USAGE: &str = "orch_job_usage_total";
+/// The project's budget for a period, by `usage`.
+pub const BUDGET_LIMIT: &str = "orch_project_budget_limit";
+/// What is spent of that in the current period.
+pub const BUDGET_SPENT: &str = "orch_project_budget_spent";
 /// Duration of the last run that has ended.
 pub const JOB_RUN_SECONDS: &str = "orch_job_run_duration_seconds";
 /// Duration of each `step` of the last run that has ended; the first 50.
@@ -274,6 +284,11 @@ pub const MEASURED: &[(&str, &str)] = &[
     (JOB_STEPS, "Steps of the active runs, or else of the last run, by `state`"),
     (JOB_RUN_SECONDS, "Duration of the last run that has ended"),
     (JOB_STEP_SECONDS, "Duration of each `step` of the last run that has ended; the first 50"),
+    (JOB_GATES, "Gates of the active runs that wait"),
+    (JOB_COST, "Cost of the workflow's own steps"),
+    (JOB_USAGE, "Other amounts that its steps have reported, by `usage`"),
+    (BUDGET_LIMIT, "The project's budget for a period, by `usage`"),
+    (BUDGET_SPENT, "What is spent of that in the current period"),
     (JOB_LAST_SUCCESS, "End of the last successful run, in seconds since 1970; 0 if none is kept"),
     (JOB_OOM_KILLS, "Kills for memory, over all placements of the job"),
     (JOB_RESTARTS, "Restarts, and reschedules after a failure, over all placements of the job"),

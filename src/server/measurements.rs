@@ -8,6 +8,7 @@
 //! Placements are a series too (`orch_allocation_info`, recorded by each server): the map of a past
 //! moment needs no second store.
 
+mod budget_series;
 mod state_series;
 
 use std::collections::BTreeMap;

@@ -715,6 +715,7 @@ fn truncate_task_state(task: &TaskState) -> TaskState {
         scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX),
         image: task.image.clone().map(|image| Box::new(image.bounded())),
         question: task.question.as_ref().map(|question| Box::new(question.bounded())),
+        usage: task.usage.bounded(),
         error: truncate(&task.error, MESSAGE_BYTES_MAX),
         output_tail: truncate_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX),
         ..task.clone()

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
+use super::budgets::BudgetWork;
 use super::bulk::{AllocAction, JobAction};
 use super::runs::{ParentStep, RunAction, TriggerKey};
 use super::variables::PreviousVariable;
@@ -55,6 +56,8 @@ pub(crate) enum FollowUp {
     CancelCells { run: RunId, by: String, from: (u16, u32) },
     /// An attempt at a step has changed.
     Attempt(Arc<Allocation>),
+    /// Attempts whose spending is not counted yet, and cells that wait for a budget.
+    Budgets(Vec<BudgetWork>),
     /// An action on these runs of a job.
     Runs(JobId, Vec<u32>, RunAction),
     /// An action on these jobs.
@@ -190,6 +193,7 @@ impl ApplyContext<'_> {
             FollowUp::Advance(run) => self.resume(run),
             FollowUp::CancelCells { run, by, from } => self.resume_cancel(run, by, *from),
             FollowUp::Attempt(alloc) => self.handle_attempt_report(alloc),
+            FollowUp::Budgets(work) => self.continue_budgets(work),
             FollowUp::Runs(job, numbers, action) => drop(self.each_run(job, numbers, action)),
             FollowUp::Jobs(jobs, action) => drop(self.each_job(jobs, action)),
             FollowUp::Allocs(allocs, action) => self.each_alloc(allocs, action),

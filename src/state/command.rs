@@ -11,6 +11,7 @@ use super::access::AccessChange;
 use super::alerts::AlertChange;
 use super::anomalies::AnomalyChange;
 use super::autoscale::ScalingChange;
+use super::budgets::BudgetChange;
 use super::certificates::CertificateChange;
 use super::checks::StepChange;
 use super::codec::{self, CodecError};
@@ -359,6 +360,8 @@ pub enum Command {
     ChangeStep(Box<StepChange>),
     /// Changes a pool of nodes.
     ChangePools(Box<PoolChange>),
+    /// Changes a budget, or counts what running steps have spent.
+    ChangeBudgets(Box<BudgetChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -376,6 +379,7 @@ macro_rules! match_command {
             $crate::Command::ChangeSecrets($change) => $each,
             $crate::Command::ChangeRoles($change) => $each,
             $crate::Command::ChangeAnomalies($change) => $each,
+            $crate::Command::ChangeBudgets($change) => $each,
             $crate::Command::ChangeScaling($change) => $each,
             $crate::Command::ChangeStep($change) => $each,
             $crate::Command::ChangeNotifications($change) => $each,

@@ -269,6 +269,8 @@ pub enum RunEvent {
     Ended,
     /// A trigger could not start one.
     Refused,
+    /// A budget has reached a threshold or its limit, or was raised.
+    Budget,
 }
 
 /// A change of access.

@@ -115,7 +115,7 @@ impl Command {
                 THIRD
             }
             Self::ReportAllocs { reports, .. }
-                if reports.iter().flat_map(|one| one.tasks.values()).any(|task| task.question.is_some()) =>
+                if reports.iter().flat_map(|one| one.tasks.values()).any(|task| task.question.is_some() || !task.usage.is_empty()) =>
             {
                 THIRD
             }

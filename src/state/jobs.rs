@@ -706,6 +706,7 @@ impl ApplyContext<'_> {
         self.work.add_each(job.versions.len(), work::of(job.spec()) / 2);
         self.state.runs.remove_job(id);
         self.state.anomalies.remove_job(id);
+        self.state.budgets.remove_job(id);
         for deployment in &job.deployments {
             self.state.deployments.remove(deployment);
         }

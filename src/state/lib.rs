@@ -18,6 +18,7 @@ mod apply;
 pub mod autoscale;
 mod backlog;
 mod backups;
+pub mod budgets;
 mod bulk;
 pub mod certificates;
 pub mod checks;
@@ -90,6 +91,7 @@ macro_rules! with_tables {
             notifications: crate::notifications::NotificationTable => Notification,
             alerts: crate::alerts::AlertTable => Alert,
             pools: crate::pools::PoolTable => Pool,
+            budgets: crate::budgets::BudgetTable => Budget,
         }
     };
 }

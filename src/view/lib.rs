@@ -18,6 +18,7 @@ pub mod artifact;
 pub mod audit;
 pub mod backfill;
 pub mod cache;
+pub mod budget;
 pub mod checks;
 pub mod deployment;
 pub mod endpoint;

@@ -5,6 +5,7 @@
 
 use crate::model::allocation::StopReason;
 use crate::model::reason::{Reason, legacy};
+use crate::model::workflow::budget::Amount;
 
 /// A reason as the API shows it.
 pub trait Render {
@@ -56,6 +57,24 @@ impl Render for Reason {
                 of_task(task, &format!("{count} more since the last report, without details"))
             }
             Self::RunTimedOut => "stopped by the timeout of the run".into(),
+            Self::BudgetWarning { budget, percent, limit } => {
+                format!("{budget} has reached {percent}% of its budget of {}", Amount(*limit))
+            }
+            Self::BudgetExhausted { budget, spent, estimate, limit } => {
+                let next = match estimate {
+                    0 => String::new(),
+                    _ => format!(", and the next step has an estimate of {}", Amount(*estimate)),
+                };
+                let (spent, limit) = (Amount(*spent), Amount(*limit));
+                format!("the budget for {budget} is exhausted: {spent} of {limit} spent{next}")
+            }
+            Self::BudgetReserved { budget } => {
+                format!("waits for running steps, which have reserved the budget for {budget}")
+            }
+            Self::BudgetSet { of, limits } if limits.is_empty() => {
+                format!("budget of {of} removed")
+            }
+            Self::BudgetSet { of, limits } => format!("budget of {of} set to {limits}"),
             Self::AfterRejection { cause } => format!("{}, after a rejection", cause.sentence()),
             Self::NameClaimed { name } => format!("{name} claimed"),
             Self::NameReleased { name } => format!("{name} released"),

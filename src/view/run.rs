@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 use super::backfill::BackfillStatus;
 use super::cache::CacheStatus;
+use super::budget::Spending;
 use super::time::Time;
 
 /// A run in a list.
@@ -70,6 +71,9 @@ pub struct RunStatus {
     pub outputs: BTreeMap<String, Value>,
     /// Its steps, in the order of the job file.
     pub tree: Vec<StepRow>,
+    /// What it and its steps have spent, with their budgets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spending: Vec<Spending>,
     /// The hash of its ledger so far.
     pub ledger: String,
 }

@@ -174,6 +174,7 @@ impl MachineState {
             (order.environment.get("ORCH_OUTPUT"), order.spec.environment.get(OWNER))
         {
             std::fs::write(file, format!("{OWNER}={value}\n")).unwrap();
+            std::fs::write(&order.environment["ORCH_USAGE"], "tokens=1\n").unwrap();
         }
         let task = SimTask {
             job: order.job.clone(),

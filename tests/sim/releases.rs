@@ -34,10 +34,12 @@ fn task(more: Value) -> Value {
 fn jobs() -> Value {
     let overlap = ["queue", "skip", "cancel", "allow"][below(4) as usize];
     let otherwise = ["continue", "skip", "fail"][below(3) as usize];
+    let at_limit = ["fail", "approve"][below(2) as usize];
     let release = json!({
         "job": RELEASE,
         "timeout": "25s",
         "cleanup_timeout": "10s",
+        "budget": { "tokens": 1 + below(5), "else": at_limit },
         "trigger": [
             { "every": "30s", "overlap": overlap },
             { "webhook": true, "overlap": overlap },
@@ -51,6 +53,7 @@ fn jobs() -> Value {
                 "concurrency": RELEASE,
                 "environment": { OWNER: "${{ run.id }}/${{ matrix.n }}" },
                 "outputs": [OWNER],
+                "estimate": { "tokens": 1 },
             })),
             "load": {
                 "needs": "build",

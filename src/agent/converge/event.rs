@@ -11,6 +11,7 @@ use crate::model::image::Image;
 use crate::model::name::AllocId;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepQuestion;
+use crate::model::workflow::budget::Amounts;
 
 /// An event for [`AllocReconciler`](super::AllocReconciler).
 #[derive(Debug, Clone)]
@@ -57,6 +58,8 @@ pub(crate) enum Event {
     Asked { key: TaskKey, question: StepQuestion },
     /// A task's own metrics were read; `error` is empty if that worked.
     Scraped { key: TaskKey, error: String },
+    /// The totals of a running step's `$ORCH_USAGE`, and why they may be incomplete.
+    UsageRead { key: TaskKey, usage: Amounts, problem: Option<String> },
     /// The kernel's count of kills for memory was read, in the run that began at `started_at`.
     KillsRead { key: TaskKey, started_at: Option<Timestamp>, kills: GroupKills },
     /// The agent stream was lost, after this time without a message. [`Event::Sync`] follows on

@@ -95,6 +95,14 @@ impl AllocReconciler {
             Event::Scraped { key, error } => {
                 self.update_task(&key, |task, _| task.state.scrape_error = error);
             }
+            Event::UsageRead { key, usage, problem } => {
+                self.update_task(&key, |task, _| {
+                    task.state.usage.raise_to(&usage);
+                    if task.seen == ObservedState::Running && task.kill.is_none() {
+                        task.kill = problem;
+                    }
+                });
+            }
             Event::KillsRead { key, started_at, kills } => {
                 self.on_kills_read(now, &key, started_at, kills);
             }
@@ -299,6 +307,7 @@ impl AllocReconciler {
             task.state.phase = TaskPhase::Ended;
             task.state.exit_code = Some(exit.code);
             task.state.question = None;
+            task.state.usage.raise_to(&exit.usage);
             task.state.oom_killed = exit.oom_killed;
             task.state.finished_at = Some(exit.finished_at.unwrap_or(now));
             let (failed, how) = match (wanted && !asked, is_complete) {

@@ -13,6 +13,7 @@ mod shared;
 mod spool;
 mod step;
 mod transfer;
+mod usage;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The directory that a step shares with the agent: `output`, `heartbeat` and `checkpoint/`.
+//! The directory that a step shares with the agent: `output`, `usage`, `heartbeat` and `checkpoint/`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -17,8 +17,9 @@ pub(super) struct SharedDir(pub(super) PathBuf);
 
 impl SharedDir {
     /// Its entries, with the environment variables that give the task their paths.
-    pub(super) const VARIABLES: [(&str, &str); 3] = [
+    pub(super) const VARIABLES: [(&str, &str); 4] = [
         ("ORCH_OUTPUT", "output"),
+        ("ORCH_USAGE", "usage"),
         ("ORCH_HEARTBEAT", "heartbeat"),
         ("ORCH_CHECKPOINT", "checkpoint"),
     ];
@@ -32,7 +33,7 @@ impl SharedDir {
             }
             fs::create_dir_all(self.0.join("checkpoint"))?;
             fs::set_permissions(outer, Permissions::from_mode(0o700))?;
-            for file in ["output", "heartbeat"] {
+            for file in ["output", "usage", "heartbeat"] {
                 File::create(self.0.join(file))?;
             }
             open_to_all(&self.0)

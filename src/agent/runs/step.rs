@@ -194,6 +194,11 @@ impl Step {
                 Err(why) => exit.unkept = why,
             }
         }
+        let (usage, problem) = self.final_usage().await;
+        exit.usage = usage;
+        if let Some(why) = problem.filter(|_| exit.code == 0) {
+            append(&mut exit.unkept, &why);
+        }
         match self.upload_artifacts(runtime, handle).await {
             Some(ArtifactPathError::Missing(why) | ArtifactPathError::Unreadable(why))
                 if exit.code == 0 =>

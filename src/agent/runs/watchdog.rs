@@ -38,6 +38,7 @@ impl Step {
         // Side by side, so that a slow upload does not delay the watchdog.
         tokio::select! {
             () = watchdog => {}
+            () = self.report_usage(&events) => {}
             () = self.upload_checkpoints() => {}
         }
     }

@@ -314,6 +314,7 @@ fn run_change_name(change: RunEvent) -> &'static str {
         RunEvent::Step => "step",
         RunEvent::Waiting => "waiting",
         RunEvent::Due => "due",
+        RunEvent::Budget => "budget",
         RunEvent::Paused => "paused",
         RunEvent::Resumed => "resumed",
         RunEvent::Cancelling => "cancelling",

@@ -2,6 +2,7 @@
 
 pub(super) mod allocation;
 mod cache;
+pub(super) mod budget;
 pub(super) mod deployment;
 pub(super) mod diff;
 mod drain;

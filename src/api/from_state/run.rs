@@ -178,6 +178,11 @@ fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cel
             let text = format!("{failure}; the next one starts in {left}");
             Message { text, last_failure: Some(failure), ..Message::of(&cell.reason) }
         }
+        (StepStatus::Waiting, _) if matches!(cell.reason, Reason::BudgetExhausted { .. }) => {
+            let command = super::budget::remedy(state, run, index, &cell.reason);
+            let message = Message::with_command(cell.reason.sentence(), "raise it with: ", command);
+            Message { code: cell.reason.reason_code(), ..message }
+        }
         (StepStatus::Waiting, StepAction::Gate(gate)) => {
             of_gate(now, run, (step, &run.steps[usize::from(index)]), gate, cell)
         }
@@ -266,6 +271,7 @@ pub(crate) fn status(state: &State, now: Timestamp, run: &Run) -> RunStatus {
         inputs: json(&run.inputs),
         outputs: json(&run.outputs),
         tree: tree.collect(),
+        spending: super::budget::of_run(state, now, run),
         ledger: run.head.to_string(),
     }
 }

@@ -139,7 +139,10 @@ pub(crate) async fn control_runs(
     }
 }
 
-async fn read_status(context: &Context, id: &RunId) -> Result<Indexed<RunStatus>, Problem> {
+pub(super) async fn read_status(
+    context: &Context,
+    id: &RunId,
+) -> Result<Indexed<RunStatus>, Problem> {
     let view = context.newest().await?;
     let known = view.state.runs().get(id).ok_or_else(|| Problem::not_found("run", id))?;
     Ok(Indexed(view.applied_index, run::status(&view.state, context.clock.now(), known)))

@@ -2,9 +2,10 @@
 
 pub(super) mod artifacts;
 pub(super) mod backfill;
+pub(super) mod budgets;
 pub(super) mod change;
 pub(super) mod hook;
 pub(super) mod read;
 
 pub(crate) const RESOURCES: crate::permissions::Resources =
-    &[artifacts::ROUTES, backfill::ROUTES, change::ROUTES, hook::ROUTES, read::ROUTES];
+    &[artifacts::ROUTES, backfill::ROUTES, budgets::ROUTES, change::ROUTES, hook::ROUTES, read::ROUTES];

@@ -15,8 +15,10 @@ use crate::model::schedule::RunTime;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::BackfillPlan;
 use crate::model::workflow::StepQuestion;
-use crate::state::Command;
 use crate::state::runs::cache::CacheLookup;
+use crate::model::workflow::budget::parse_usage;
+use crate::state::Command;
+use crate::state::budgets::BudgetChange;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
 
 pub(super) const CASES: &[Case] = &[
@@ -128,6 +130,17 @@ pub(super) const CASES: &[Case] = &[
             .apply([submit(spec(&format!("{{ job: web, steps: {{ {steps} }} }}"))), start("web")]);
         cluster.apply([control(RunVerb::Cancel)]);
         vec![change(RunChange::Retry { run: first("web"), from: None, by: String::new() })]
+    }),
+    case("raise a budget that 10,000 cells wait for", |cluster| {
+        budgeted_run(cluster, 0);
+        let limits = parse_usage("cost=10000").0;
+        let (run, step) = (first("web"), Some("s0".to_owned()));
+        vec![BudgetChange::Raise { run, step, limits, by: String::new() }.into()]
+    }),
+    case("count the spending of 10,000 attempts", |cluster| {
+        budgeted_run(cluster, 10_000);
+        cluster.apply_after(Millis::from_secs(60), Command::Continue);
+        vec![BudgetChange::Check.into()]
     }),
     case("pause 100,000 runs", |cluster| {
         waiting_runs(cluster);
@@ -242,6 +255,13 @@ fn place_all(cluster: &mut StateBuilder, name: &str) {
             commands => cluster.apply(commands),
         }
     }
+}
+
+fn budgeted_run(cluster: &mut StateBuilder, limit: u32) {
+    let matrix = format!("matrix: {{ i: '${{{{ {} }}}}' }}, command: x", cluster.size(10_000));
+    let budget = format!("estimate: {{ cost: 1 }}, budget: {{ cost: {limit}, else: approve }}");
+    cluster.apply([workflow("web", 1, &format!("{matrix}, {budget}")), start("web")]);
+    place_all(cluster, "web");
 }
 
 fn large_run(cluster: &mut StateBuilder) {

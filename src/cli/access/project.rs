@@ -1,5 +1,6 @@
 //! `orch project`: creates projects, sets their quotas, and shows their waiting jobs and usage.
 
+mod budget;
 pub(crate) mod names;
 mod settings;
 mod show;
@@ -35,6 +36,7 @@ const HINT: &str = "orch project ls";
   orch project create shop --description \"The web shop\" --member ci=developer
   orch project set shop --guaranteed cpu=4,memory=8Gi --max cpu=16
   orch project set ml --nodes \"node.class == gpu\" --exclusive
+  orch project set shop --budget cost=2000 --budget-period month
   orch project status shop             its quota and names, and who waits and why
   orch project pause shop --stop       continue with: orch project start shop
   orch project share shop --host shop.example.org --with blog
@@ -74,6 +76,8 @@ enum ProjectVerb {
         named: ProjectNameArg,
         #[command(flatten)]
         settings: SettingsFlags,
+        #[command(flatten)]
+        limits: budget::BudgetFlags,
     },
     /// Make an inactive or paused project active
     Start(ProjectNameArg),
@@ -159,8 +163,18 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
             let status = status(&name, context).await?;
             output.value(&status, || show::status(&status, output))?;
         }
-        ProjectVerb::Set { named: ProjectNameArg { name }, settings } => {
+        ProjectVerb::Set { named: ProjectNameArg { name }, settings, limits } => {
             let ask = settings.request();
+            if let Some(budget) = limits.request() {
+                let call = ApiCall::new(Method::PATCH, ["projects", name.as_str(), "budget"]);
+                client.send(call.json(&budget)?.hint(HINT)).await?;
+                let text = format!("changed the budget; see it with: orch runs --costs -p {name}");
+                if ask == ProjectRequest::default() {
+                    changed(&status(&name, context).await?.row, context, text)?;
+                    return Ok(Exit::DONE);
+                }
+                note(&text);
+            }
             if ask == ProjectRequest::default() {
                 return Err(Failure::usage("no setting is named").hint("orch project set --help"));
             }

@@ -25,6 +25,7 @@ use crate::view::run::{
 
 mod artifacts;
 mod backfill;
+mod budgets;
 mod follow;
 mod ledger;
 mod tree;
@@ -40,6 +41,7 @@ pub(crate) use self::tree::describe;
     after_help = "Examples:
   orch runs                               runs of all workflows, newest first
   orch runs release                       those of one
+  orch runs --costs --since 30d           what they have spent
   orch runs start release -i tag=1.4      start one, and follow it
   orch runs status release.12             its steps, and what each waits for
   orch runs approve release.12 ship       let it go on
@@ -56,6 +58,8 @@ pub(crate) struct RunsArgs {
     /// Only runs that have not ended
     #[arg(long)]
     active: bool,
+    #[command(flatten)]
+    report: budgets::CostFlags,
     #[command(subcommand)]
     verb: Option<RunsVerb>,
 }
@@ -109,10 +113,11 @@ The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
         #[arg(long, value_name = "DIR", requires = "artifacts")]
         to: Option<PathBuf>,
     },
-    /// Approve a step that waits for it
-    #[command(after_help = "Example:
-  orch runs approve release.12 ship --answer size=10")]
-    Approve(AnswerArgs),
+    /// Approve a step that waits for it, or a higher budget
+    #[command(after_help = "Examples:
+  orch runs approve release.12 ship --answer size=10
+  orch runs approve release.12 --budget cost=800")]
+    Approve(budgets::ApproveArgs),
     /// Reject a step that waits for approval
     #[command(after_help = "Example:
   orch runs reject release.12 ship")]
@@ -262,6 +267,9 @@ const HINT: &str = "orch runs";
 pub(crate) async fn run(args: RunsArgs, context: &Context) -> Outcome {
     let output = &context.output;
     match args.verb {
+        None if args.report.costs => {
+            budgets::costs(args.job.as_ref(), &args.project, &args.report, context).await
+        }
         None => list(args.job.as_ref(), &args.project, args.active, context).await,
         Some(RunsVerb::Start { job, project, backfill: Some(days), parallel, inputs, detach, .. }) => {
             backfill::run(&job.id(&project)?, days, parallel, inputs, detach, context).await
@@ -282,7 +290,7 @@ pub(crate) async fn run(args: RunsArgs, context: &Context) -> Outcome {
             output.value(&status, || tree::describe(&status, output))?;
             Ok(Exit::DONE)
         }
-        Some(RunsVerb::Approve(of)) => answer(of, true, "approved", context).await,
+        Some(RunsVerb::Approve(of)) => budgets::approve(of, context).await,
         Some(RunsVerb::Reject(of)) => answer(of, false, "rejected", context).await,
         Some(RunsVerb::Signal(of)) => answer(of, true, "told", context).await,
         Some(RunsVerb::Pause(of)) => control(&of, ("pause", "paused"), false, context).await,

@@ -38,6 +38,7 @@ pub(crate) fn add(file: &mut Map<String, Value>, spec: &JobSpec, workflow: &Work
         put_unless_empty(&mut keys, "local", json!(notice.local));
         put(file, "on_failure", Value::Object(keys));
     }
+    crate::workflow::spending::write(file, workflow.budgets.as_deref(), None);
     match workflow.steps.as_slice() {
         [only] if workflow.plain => plain(file, spec, only),
         steps => {
@@ -109,6 +110,7 @@ fn step(step: &Step, spec: &JobSpec, workflow: &Workflow) -> Value {
     put_unless_empty(&mut map, "matrix", Value::Object(matrix.collect()));
     put_unless_empty(&mut map, "max_parallel", json!(step.max_parallel));
     put_unless_empty(&mut map, "allow_failure", json!(step.allow_failure));
+    crate::workflow::spending::write(&mut map, workflow.budgets.as_deref(), Some(&step.name));
     put_unless_empty(&mut map, "retry", retry(&step.retry));
     put_unless_empty(&mut map, "timeout", step.timeout.map_or(Value::Null, duration));
     if let Some(Concurrency { group, max }) = &step.concurrency {

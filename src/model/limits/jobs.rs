@@ -131,6 +131,22 @@ pub const WARM_IDLE_MS: u64 = 5 * 60 * 1000;
 pub const WARM_STEPS_MAX: u32 = 1000;
 /// The default of `cleanup_timeout`, in milliseconds.
 pub const CLEANUP_MS_DEFAULT: u64 = 5 * 60 * 1000;
+/// Names in a budget, or in `$ORCH_USAGE` of one attempt. Sums keep twice as many.
+pub const USAGE_NAMES_MAX: usize = 16;
+/// Bytes of `$ORCH_USAGE`.
+pub const USAGE_FILE_BYTES_MAX: usize = 8 << 20;
+/// Thresholds in `warn` of a budget.
+pub const BUDGET_WARNINGS_MAX: usize = 5;
+/// Interval at which the resources of running steps are added to their cost, in milliseconds.
+pub const BUDGET_CHECK_MS: u64 = 10_000;
+/// Earlier attempts at a step from which its estimate is taken.
+pub const ESTIMATE_ATTEMPTS: usize = 5;
+/// Days for which the costs of steps are kept.
+pub const COST_DAYS_KEPT: u64 = 92;
+/// Daily costs of steps that are kept for a project.
+pub const COST_ROWS_KEPT: usize = 50_000;
+/// Runs in a report of costs.
+pub const COST_RUNS_SHOWN: usize = 1000;
 /// Triggers of one workflow.
 pub const TRIGGERS_MAX: usize = 32;
 /// Bytes of the body of a call to a workflow's webhook.

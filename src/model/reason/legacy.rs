@@ -216,6 +216,10 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         }
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
+        | Reason::BudgetWarning { .. }
+        | Reason::BudgetExhausted { .. }
+        | Reason::BudgetReserved { .. }
+        | Reason::BudgetSet { .. }
         | Reason::CanaryStep { .. }
         | Reason::CanaryFailed { .. }
         | Reason::CanaryInconclusive { .. }

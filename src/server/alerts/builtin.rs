@@ -4,6 +4,7 @@
 //! A rule's only memory is its firing alerts, which are in the state too. Start at `RULES`;
 //! `evaluator` decides when each runs.
 
+mod budgets;
 mod cluster;
 mod condition;
 mod evaluator;
@@ -93,6 +94,8 @@ pub const RULES: &[BuiltinRule] = {
             State(jobs::paused_triggers),
             "a trigger is paused after failed runs",
         ),
+        warning("BudgetWarning", 0, State(budgets::warnings), "a budget has reached a threshold"),
+        warning("BudgetExhausted", 0, State(budgets::exhausted), "a budget has stopped a step"),
         warning("ScheduledRunFailed", 0, State(jobs::failed_runs), "a scheduled run has failed"),
         warning(
             "ScheduledRunMissed",

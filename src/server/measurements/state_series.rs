@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::budget_series;
 use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
@@ -30,8 +31,11 @@ const TIMED_STEPS: usize = 50;
 pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
     let mut batches = info_series(state, at);
     batches.extend(job_series(state, at, now));
-    let mut groups =
-        state.jobs().filter_map(|(id, job)| progress_series(state, id, job)).peekable();
+    let mut groups = state
+        .jobs()
+        .filter_map(|(id, job)| progress_series(state, id, job))
+        .chain(budget_series::of_projects(state, now))
+        .peekable();
     while groups.peek().is_some() {
         let groups = groups.by_ref().take(JOBS_PER_BATCH).collect();
         batches.push(SampleBatch { at, groups, ..SampleBatch::default() });
@@ -65,6 +69,7 @@ fn add_runs(group: &mut SampleGroup, state: &State, id: &JobId) {
     let active: Vec<_> = runs.active_of(id).into_iter().filter_map(get).collect();
     let ended: Vec<_> = runs.of(id).rev().take(RECENT_RUNS).filter(|run| !run.active()).collect();
     group.add(JOB_RUNS_CREATED, f64::from(runs.workflow_state(id).map_or(0, |own| own.last)));
+    budget_series::add_workflow(group, state, id, &active);
     // Zeros too: a series that ends keeps its last value for a minute.
     for status in [Queued, Running, Succeeded, Failed, Cancelled] {
         let count = active.iter().chain(&ended).filter(|run| run.status == status).count();

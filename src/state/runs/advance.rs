@@ -447,6 +447,7 @@ impl ApplyContext<'_> {
             self.wake_group(&run);
         }
         self.state.runs.remove(id);
+        self.work.add_each(self.state.budgets.remove_run(id), cost::ROW);
     }
 
     /// Resets the whole state of a step, so that it runs again.

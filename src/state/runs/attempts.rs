@@ -80,6 +80,9 @@ impl ApplyContext<'_> {
             self.state.fits_on(&node, sized.as_ref().unwrap_or(&task.spec), &row)?;
         let mut run = self.load_run(&id)?;
         self.work.add(2 * work::of(&task.spec) + work::of(&task.artifacts));
+        if !self.admit_spending(&id, step, cell) {
+            return None;
+        }
         let filled = self.in_scope(&run, Some((step, cell)), |scope| {
             Ok((task.filled(scope)?, task.filled_artifacts(scope)?))
         });
@@ -188,6 +191,7 @@ impl ApplyContext<'_> {
         let text = Reason::AttemptStarted { number, node: row.node.clone(), alloc };
         self.add_ledger_entry(&mut run, label, "started", "", &text);
         self.store_run(run);
+        self.open_meter(alloc, step);
         Some(alloc)
     }
 
@@ -250,6 +254,7 @@ impl ApplyContext<'_> {
     pub(crate) fn handle_attempt_report(&mut self, alloc: &Allocation) {
         let Some((id, step, cell)) = cell_of(alloc) else { return };
         self.track_question(&id, (step, cell), alloc.id);
+        let over_budget = self.count_spending(alloc);
         let is_last = |run: &Arc<Run>| {
             let state = run.cell(step, cell);
             state.is_some_and(|cell| {
@@ -296,6 +301,7 @@ impl ApplyContext<'_> {
                 );
             }
             Err((failure, why)) => {
+                let why = over_budget.unwrap_or(why);
                 self.handle_cell_failure(&mut run, (step, cell), of_step, failure, &why)
             }
         }

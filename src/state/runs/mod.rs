@@ -27,6 +27,7 @@ mod run_time;
 mod scope;
 mod set;
 mod shared;
+mod spending;
 mod start;
 mod table;
 mod triggers;

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod cache;
+mod budgets;
 mod child_jobs;
 mod cleanup;
 mod conditions;

@@ -96,6 +96,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::ChangeCertificates(Box::new(super::acme::order("shop.example", 10))),
         Command::ChangeCertificates(Box::new(CertificateChange::ClearFailures(None))),
         Command::ChangeCertificates(Box::new(CertificateChange::SetDirectory("https://ca".into()))),
+        crate::budgets::BudgetChange::Check.into(),
         crate::anomalies::AnomalyChange(vec![
             crate::model::anomaly::Anomaly::example("web".parse().unwrap(), 0).into(),
         ])

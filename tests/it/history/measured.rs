@@ -48,13 +48,14 @@ resources: { cpu: 0.1, memory: 64Mi }
 ports: { http: auto }
 expose: { http: { mode: http, port: 7611 } }
 "#;
-const REPORT: &str = "job: report\nsteps: { sum: { run: 'true' } }\n";
+const REPORT: &str = "job: report\nsteps: { sum: { run: 'echo rows=1 >> $ORCH_USAGE' } }\n";
 
 fn each_panel_has_data(http: &Http) {
     for (text, job) in [
         (include_str!("../../../config/grafana/cluster.json"), ""),
         (include_str!("../../../config/grafana/job.json"), "site"),
         (include_str!("../../../config/grafana/runs.json"), "report"),
+        (include_str!("../../../config/grafana/costs.json"), "report"),
     ] {
         let text = text.replace("$node", "n1").replace("$project", "default").replace("$job", job);
         let dashboard: Value =
@@ -84,6 +85,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
     cluster.wait_for_node("n1", "ready");
     cluster.submit(WEB);
     cluster.submit(&SITE.replace("PROXY:", &format!("{proxy}:")));
+    cluster.orch(&["project", "set", "default", "--budget", "rows=100"]).ok();
     cluster.submit(REPORT);
     cluster.wait_healthy("web", 1);
     let rows = cluster.orch(&["endpoints", "web", "-o", "json"]).ok().json();

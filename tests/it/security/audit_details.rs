@@ -51,6 +51,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
     let all = vec![
         ("POST /v1/projects", "", json!({ "name": "shop", "isolate": true }), "isolate=true project=shop"),
         ("PATCH /v1/projects/{name}", "shop", member, "max.memory=1Gi members.ci=developer project=shop"),
+        ("PATCH /v1/projects/{name}/budget", "shop", json!({ "limits": { "cost": 20 } }), "budget=cost=20"),
         ("POST /v1/projects/{name}/names", "shop", json!({ "action": "claim", "kind": "volume", "name": "data" }), "action=claim project=shop volume=data"),
         ("POST /v1/projects/{name}/names", "shop", json!({ "action": "share", "kind": "volume", "name": "data", "with": "*" }), "action=share project=shop volume=data with=*"),
         ("PUT /v1/roles/{name}", "web", json!({ "rules": ["read:job", "logs:job:w*"] }), "role=web rules=read:job,logs:job:w*"),
@@ -75,6 +76,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("POST /v1/jobs", "", json!(FLOW), "job=flow"),
         ("POST /v1/runs", "", json!({ "job": "flow", "inputs": { "key": "hush-3" } }), "inputs=key job=flow project=default run=1"),
         ("POST /v1/runs/{id}/answer", "flow.1", answer, "answers=key approved=true job=flow"),
+        ("POST /v1/runs/{id}/budget", "flow.1", json!({ "limits": { "cost": 8 } }), "budget=cost=8"),
         ("POST /v1/runs/control", "", json!({ "action": "cancel", "job": "flow" }), "action=cancel job=flow"),
         ("POST /v1/runs/{id}/retry", "flow.1", json!({ "from": "one" }), "from=one"),
         ("POST /v1/runs/backfill", "", json!({ "job": "flow", "from": "2024-06-01", "until": "2024-06-01" }), "from=2024-06-01T00:00:00Z"),

@@ -3,6 +3,7 @@
 
 mod artifacts;
 mod cache;
+mod budgets;
 mod gates;
 mod patterns;
 mod results;

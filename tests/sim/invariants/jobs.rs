@@ -8,8 +8,8 @@ use orch::model::name::AllocId;
 use orch::state::State;
 
 use super::{
-    autoscale, availability, batches, capacity, formats, quotas, releases, replica_slots, runs,
-    traffic, ttl,
+    autoscale, availability, batches, budgets, capacity, formats, quotas, releases, replica_slots,
+    runs, traffic, ttl,
 };
 
 /// The observed history of jobs.
@@ -63,6 +63,7 @@ impl JobHistory {
         runs::times(index, now, &mut self.fired);
         replica_slots::check(index, now, &self.returned);
         capacity::check(index, now);
+        budgets::check(index, now);
         crate::autoscale::observe(now);
         self.last = Some((index, now.clone()));
     }

@@ -3,6 +3,7 @@
 mod agreement;
 mod autoscale;
 mod batches;
+mod budgets;
 mod capacity;
 mod zk_import;
 mod duplicate_tasks;

@@ -46,6 +46,7 @@ pub(crate) fn describe(status: &RunStatus, output: &Output) -> String {
     let rows = status.tree.iter().flat_map(|step| lines(step, status, output));
     text.push_str(&output.table(&["STEP", "STATE", "ATTEMPT", "NODE", "TOOK", "MESSAGE"], rows));
     text.push('\n');
+    text.push_str(&super::budgets::table("RUN OR STEP", &status.spending, output));
     text
 }
 

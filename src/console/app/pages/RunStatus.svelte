@@ -10,6 +10,7 @@
   import Artifacts from '../parts/Artifacts.svelte';
   import Ledger from '../parts/Ledger.svelte';
   import Logs from '../parts/Logs.svelte';
+  import Spending from '../parts/Spending.svelte';
   import State from '../parts/State.svelte';
   import Step from '../parts/Step.svelte';
   import Steps from '../parts/Steps.svelte';
@@ -104,6 +105,7 @@
             : 'running for'}
           {span(run.started_at, run.ended_at ?? now.ms)}{/if}
       </p>
+      <Spending {run} rows={run.spending ?? []} />
       {#if Object.keys(run.inputs).length > 0}
         <ul class="row" aria-label="Inputs">
           {#each Object.entries(run.inputs) as [name, value] (name)}

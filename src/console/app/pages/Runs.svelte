@@ -4,6 +4,7 @@
   import { session } from '../lib/session.svelte';
   import { count, runName } from '../lib/words';
   import Command from '../parts/Command.svelte';
+  import Costs from '../parts/Costs.svelte';
   import Gates from '../parts/Gates.svelte';
   import Heading from '../parts/Heading.svelte';
   import Runs from '../parts/Runs.svelte';
@@ -60,5 +61,6 @@
       </div>
       <Runs runs={rows} empty="No run fits." />
     {/if}
+    <Costs />
   {/if}
 </div>

@@ -1,0 +1,163 @@
+//! Reports the costs of runs, and changes the budgets of runs and projects.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+
+use super::change::read_status;
+use super::read::in_project;
+use crate::api::audit::details::AuditDetails;
+use crate::api::context::{Context, Indexed, blocking};
+use crate::api::error::Problem;
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::api::from_state::budget;
+use crate::api::guard::{Caller, ProjectScope};
+use crate::api::measurements::map::parse_past_time;
+use crate::api::permissions::{Route, route};
+use crate::api::projects::usage::prices;
+use crate::limits::USAGE_NAMES_MAX;
+use crate::model::name::{JobId, JobName, ProjectName, TaskName};
+use crate::model::run::RunId;
+use crate::model::time::Millis;
+use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod, DAY_MS};
+use crate::state::budgets::{BudgetChange, BudgetPatch};
+use crate::view::budget::{CostQuery, CostReport, RaiseBudget, SetBudget};
+use crate::view::query::{ProjectWrite, WriteHeaders};
+use crate::view::run::RunStatus;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_costs, Read, Job, List),
+    route!(raise_budget, Control, Job, Project),
+    route!(set_budget, Write, Project, Cluster),
+];
+
+/// What runs have spent, by workflow, step and run, with the projection for this month.
+#[utoipa::path(
+    get, path = "/v1/costs", tag = "runs", params(CostQuery),
+    responses((status = 200, body = CostReport)),
+)]
+pub(crate) async fn read_costs(
+    State(context): State<Context>,
+    Params(query): Params<CostQuery>,
+    listed: ProjectScope,
+) -> Result<Indexed<CostReport>, Problem> {
+    let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
+    let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
+    let (projects, now) = (listed.of_job(job.as_ref())?, context.clock.now());
+    let since = parse_past_time(query.since.as_deref(), now, "since")?;
+    let since = since.unwrap_or(now - Millis(30 * DAY_MS));
+    let view = context.view(query.consistency).await?;
+    blocking(&context, move || {
+        let state = &view.state;
+        let includes = |id: &JobId| {
+            projects.includes(&id.project) && job.as_ref().is_none_or(|job| id.name == *job)
+        };
+        let currency = prices(state).unwrap_or_default().currency;
+        let mut report = budget::report(state, (since, now), currency, &includes);
+        match &job {
+            None => {
+                let all = state.budgets().limited_projects();
+                let own = all.filter(|id| projects.includes(id.project()));
+                report.budgets = own.map(|id| budget::row(state, now, &id)).collect();
+            }
+            // A purged workflow keeps its costs.
+            Some(name) if report.workflows.is_empty() => {
+                let id = JobId { project: projects.single()?, name: name.clone() };
+                state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
+            }
+            Some(_) => {}
+        }
+        Ok(Indexed(view.applied_index, report))
+    })
+    .await?
+}
+
+fn amount(name: &str, number: f64) -> Result<Amount, Problem> {
+    Amount::new(number).map_err(|why| Problem::invalid(format!("limits.{name}: {why}")))
+}
+
+/// Raises limits of a run or of one of its steps. Steps that wait for them start; a run that has
+/// failed can be retried.
+#[utoipa::path(
+    post, path = "/v1/runs/{id}/budget", tag = "runs",
+    params(("id" = String, Path, description = "The run, for example release.12"), ProjectWrite, WriteHeaders),
+    request_body = RaiseBudget,
+    responses((status = 200, body = RunStatus)),
+)]
+pub(crate) async fn raise_budget(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(id): PathParam<RunId>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(ask): JsonBody<RaiseBudget>,
+) -> Result<Indexed<RunStatus>, Problem> {
+    let run = in_project(id, query.project.as_deref())?;
+    if let Some(Err(error)) = ask.step.as_deref().map(str::parse::<TaskName>) {
+        return Err(Problem::invalid(format!("step: {error}")));
+    }
+    let mut limits = Amounts::default();
+    for (name, number) in &ask.limits {
+        limits.0.insert(name.clone(), amount(name, *number)?);
+    }
+    limits.check().map_err(|why| Problem::invalid(format!("limits: {why}")))?;
+    let by = caller.name().to_owned();
+    let change = BudgetChange::Raise { run: run.clone(), step: ask.step, limits, by };
+    context.propose(key, change.into()).await?;
+    read_status(&context, &run).await
+}
+
+/// Changes what the runs of a project may spend in a period. `GET /v1/costs` shows the budget.
+#[utoipa::path(
+    patch, path = "/v1/projects/{name}/budget", tag = "projects",
+    params(("name" = String, Path, description = "The project's name"), WriteHeaders),
+    request_body = SetBudget,
+    responses((status = 204, description = "Changed")),
+)]
+pub(crate) async fn set_budget(
+    State(context): State<Context>,
+    PathParam(project): PathParam<ProjectName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(ask): JsonBody<SetBudget>,
+) -> Result<StatusCode, Problem> {
+    if ask.limits.len() > USAGE_NAMES_MAX {
+        return Err(Problem::invalid(format!("limits: name at most {USAGE_NAMES_MAX}")));
+    }
+    let warn = ask.warn.map(|all| all.into_iter().collect());
+    let mut patch = BudgetPatch { warn, ..BudgetPatch::default() };
+    for (name, number) in &ask.limits {
+        patch.limits.insert(name.clone(), number.map(|number| amount(name, number)).transpose()?);
+    }
+    if let Some(name) = ask.period {
+        let found = BudgetPeriod::ALL.into_iter().find(|period| period.as_str() == name);
+        patch.period =
+            Some(found.ok_or_else(|| Problem::invalid("period: use day, week or month"))?);
+    }
+    if let Some(name) = ask.otherwise {
+        let found = Budget::ACTIONS.into_iter().find(|(word, _)| *word == name);
+        patch.waits = Some(found.ok_or_else(|| Problem::invalid("else: use fail or approve"))?.1);
+    }
+    context.propose(key, BudgetChange::Set(project, patch).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+impl AuditDetails for BudgetChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Set(project, BudgetPatch { limits, period, warn, waits }) => {
+                let limits = limits.iter().map(|(name, limit)| match limit {
+                    Some(limit) => format!("{name}={limit}"),
+                    None => format!("{name}=none"),
+                });
+                let limits = limits.collect::<Vec<_>>().join(",");
+                json!({ "project": project, "budget": limits, "period": period, "warn": warn, "waits": waits })
+            }
+            Self::Raise { run, step, limits, .. } => {
+                let (JobId { project, name }, limits) = (&run.job, limits.to_string());
+                json!({ "project": project, "job": name, "run": run.number, "step": step, "budget": limits })
+            }
+            Self::Check => Value::Null,
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Accounts: which ones an attempt counts for, their budgets, and whether an estimate fits.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::BudgetTable;
+use crate::limits::RUN_DEPTH_MAX;
+use crate::model::name::{JobId, ProjectName};
+use crate::model::run::RunId;
+use crate::model::time::Timestamp;
+use crate::model::workflow::budget::{Amounts, Budget, BudgetPeriod};
+use crate::state::State;
+use crate::state::runs::Run;
+
+/// The threshold that stands for a limit that has stopped a step.
+pub const EXHAUSTED: u8 = 100;
+
+/// What spending is summed for.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AccountId {
+    /// A project in the current period. All periods are counted, so that a new budget starts right.
+    Project(ProjectName, BudgetPeriod),
+    /// The own steps of all runs of a workflow.
+    Workflow(JobId),
+    /// A run or one of its steps, with the runs that it has started.
+    Run(RunId, Option<String>),
+}
+
+impl AccountId {
+    /// The project that it belongs to.
+    pub fn project(&self) -> &ProjectName {
+        match self {
+            Self::Project(project, _) => project,
+            Self::Workflow(job) | Self::Run(RunId { job, .. }, _) => &job.project,
+        }
+    }
+
+    /// Its run, if it has one.
+    pub fn run(&self) -> Option<&RunId> {
+        if let Self::Run(run, _) = self { Some(run) } else { None }
+    }
+}
+
+impl fmt::Display for AccountId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Project(project, _) => write!(f, "project {project}"),
+            Self::Workflow(job) => write!(f, "{job}"),
+            Self::Run(run, None) => write!(f, "{run}"),
+            Self::Run(run, Some(step)) => write!(f, "step {step} of {run}"),
+        }
+    }
+}
+
+/// The sums of an account.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Account {
+    pub spent: Amounts,
+    /// What running attempts have left of their estimates.
+    pub reserved: Amounts,
+    /// Approved limits, which replace those of the job file.
+    pub raised: Amounts,
+    /// The thresholds that were reported, as name and percentage.
+    pub warned: BTreeSet<(String, u8)>,
+    /// The start of a project's period.
+    pub since: Timestamp,
+}
+
+/// A limit that an estimate does not fit into.
+pub(crate) struct Shortfall {
+    pub(crate) name: String,
+    /// It would not fit even if running attempts spent nothing more.
+    pub(crate) is_exhausted: bool,
+}
+
+impl Account {
+    /// A limit without space for an estimate; an exhausted one if there is one.
+    pub(crate) fn shortfall(&self, budget: &Budget, estimate: &Amounts) -> Option<Shortfall> {
+        let all = budget.limits.0.iter().filter_map(|(name, limit)| {
+            let wanted = estimate.get(name);
+            let needed = self.spent.get(name).plus(wanted);
+            let is_exhausted = needed > *limit;
+            let is_reserved = wanted.0 > 0 && needed.plus(self.reserved.get(name)) > *limit;
+            (is_exhausted || is_reserved).then(|| Shortfall { name: name.clone(), is_exhausted })
+        });
+        all.min_by_key(|shortfall| !shortfall.is_exhausted)
+    }
+}
+
+impl State {
+    /// Spending, and the budgets of projects.
+    pub fn budgets(&self) -> &BudgetTable {
+        &self.budgets
+    }
+
+    /// The budget of an account, with the limits that were approved.
+    pub fn budget_of(&self, id: &AccountId) -> Option<Budget> {
+        match id {
+            AccountId::Workflow(_) => None,
+            AccountId::Project(project, period) => {
+                let (own, budget) = self.budgets.projects.get(project)?;
+                (own == period).then(|| budget.clone())
+            }
+            AccountId::Run(run, step) => {
+                let all = self.runs.get(run)?.workflow.budgets.as_ref()?;
+                let budget = step.as_ref().map_or(all.run.as_ref(), |step| all.steps.get(step));
+                let mut budget = budget?.clone();
+                if let Some(account) = self.budgets.accounts.get(id) {
+                    budget.limits.raise_to(&account.raised);
+                }
+                Some(budget)
+            }
+        }
+    }
+
+    /// A step, and the steps that have started its run, innermost first.
+    fn step_chain(&self, run: &RunId, step: u16) -> Vec<(&Run, u16)> {
+        let first = self.runs.get(run).map(|run| (&**run, step));
+        let chain = std::iter::successors(first, |(run, _)| {
+            let parent = self.runs.parents_of(&run.id.job, Some(run.id.number)).pop()?;
+            Some((&**self.runs.get(&parent.0)?, parent.1))
+        });
+        chain.take(usize::from(RUN_DEPTH_MAX) + 1).collect()
+    }
+
+    /// The accounts that an attempt at a step counts for.
+    pub fn accounts_of(&self, run: &RunId, step: u16) -> Vec<AccountId> {
+        let mut all = vec![AccountId::Workflow(run.job.clone())];
+        for (run, step) in self.step_chain(run, step) {
+            let name = run.workflow.steps[usize::from(step)].name.clone();
+            all.extend([Some(name), None].map(|step| AccountId::Run(run.id.clone(), step)));
+        }
+        all.extend(BudgetPeriod::ALL.map(|one| AccountId::Project(run.job.project.clone(), one)));
+        all
+    }
+
+    /// Whether a step's project, its workflow or one that has started it has a budget.
+    pub fn is_budgeted(&self, run: &RunId, step: u16) -> bool {
+        self.budgets.projects.contains_key(&run.job.project)
+            || self.step_chain(run, step).iter().any(|(run, _)| run.workflow.budgets.is_some())
+    }
+
+    /// Whether a step is part of the cleanup of a cancelled run, which no budget stops.
+    pub fn is_cleanup(&self, run: &RunId, step: u16) -> bool {
+        self.step_chain(run, step).iter().any(|(run, step)| run.cancelled && !run.stops(*step))
+    }
+
+    /// What an attempt is expected to spend: its `estimate`, or else the most of the last attempts.
+    pub(crate) fn estimate_of(&self, id: &RunId, step: u16) -> Amounts {
+        let mut estimate = Amounts::default();
+        let Some(run) = self.runs.get(id) else { return estimate };
+        let name = &run.workflow.steps[usize::from(step)].name;
+        let recent = self.budgets.recent.get(&id.job).and_then(|steps| steps.get(name));
+        recent.into_iter().flatten().for_each(|spent| estimate.raise_to(spent));
+        if let Some(own) = run.workflow.budgets.as_ref().and_then(|all| all.estimates.get(name)) {
+            estimate.0.extend(own.0.clone());
+        }
+        estimate
+    }
+}
