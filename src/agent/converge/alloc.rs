@@ -148,17 +148,23 @@ impl Alloc {
             && !self.is_step_done()
     }
 
-    /// Restarts the tasks whose shared network ended with the task that owned it. Returns those
-    /// that can't start before that task runs.
-    pub(super) fn sync_shared_networks(&mut self) -> Vec<TaskName> {
-        let (mut waiting, wanted) = (Vec::new(), self.should_run());
+    /// The tasks that can't start before the owner of their network runs, or services are ready.
+    pub(super) fn waiting_tasks(&self) -> Vec<TaskName> {
+        let waiting = self.assignment.spec.tasks.iter().filter(|spec| {
+            let owner = spec.options.network_of.as_ref().and_then(|name| self.tasks.get(name));
+            owner.is_some_and(|owner| !owner.done && (!owner.running() || owner.is_being_stopped()))
+                || (!spec.options.step.service && !self.are_services_ready())
+        });
+        waiting.map(|spec| spec.name.clone()).collect()
+    }
+
+    /// Restarts the tasks whose shared network ended with the task that owned it.
+    pub(super) fn sync_shared_networks(&mut self) {
+        let wanted = self.should_run();
         for spec in &self.assignment.spec.tasks {
             let Some(name) = &spec.options.network_of else { continue };
             let Some(owner) = self.tasks.get(name).filter(|owner| !owner.done) else { continue };
             let has_ended = !owner.live && owner.seen != ObservedState::Unknown;
-            if !owner.running() || owner.is_being_stopped() {
-                waiting.push(spec.name.clone());
-            }
             if let Some(task) = self.tasks.get_mut(&spec.name) {
                 // A container is bound to the one whose network it was given.
                 task.fresh = true;
@@ -174,7 +180,6 @@ impl Alloc {
                 task.lost_network &= !task.is_down();
             }
         }
-        waiting
     }
 
     /// Whether it can receive traffic.

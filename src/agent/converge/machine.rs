@@ -157,7 +157,7 @@ impl AllocReconciler {
         }
         let (wanted, lingers_until) = (alloc.should_run(), alloc.lingers_until());
         let held = self.held_until(alloc);
-        let waiting = alloc.waiting_for_services();
+        let waiting = alloc.waiting_tasks();
         alloc
             .tasks
             .iter()
@@ -405,8 +405,8 @@ impl AllocReconciler {
             alloc.track_readiness(now);
             let (wanted, lingers) = (alloc.should_run(), now < alloc.lingers_until());
             let (gone, assignment) = (alloc.gone, alloc.assignment.clone());
-            let mut waiting = alloc.sync_shared_networks();
-            waiting.extend(alloc.waiting_for_services());
+            alloc.sync_shared_networks();
+            let waiting = alloc.waiting_tasks();
             for (name, task) in &mut alloc.tasks {
                 if !self.up.contains(task.runtime) {
                     continue;

@@ -16,17 +16,10 @@ impl Alloc {
         self.assignment.spec.has_step_services() && self.tasks.values().any(|task| task.done)
     }
 
-    /// The tasks that can't start yet because of a service.
-    pub(super) fn waiting_for_services(&self) -> Vec<TaskName> {
-        let specs = &self.assignment.spec.tasks;
-        let is = |name: &TaskName, test: fn(&Task) -> bool| self.tasks.get(name).is_some_and(test);
-        if specs.iter().all(|spec| !spec.options.step.service || is(&spec.name, Task::ready)) {
-            return Vec::new();
-        }
-        let waiting = specs.iter().filter(|spec| {
-            !spec.options.step.service
-                || spec.options.network_of.as_ref().is_some_and(|owner| !is(owner, Task::running))
-        });
-        waiting.map(|spec| spec.name.clone()).collect()
+    /// Whether all its services are ready; true without any.
+    pub(super) fn are_services_ready(&self) -> bool {
+        let mut services =
+            self.assignment.spec.tasks.iter().filter(|spec| spec.options.step.service);
+        services.all(|spec| self.tasks.get(&spec.name).is_some_and(Task::ready))
     }
 }

@@ -46,3 +46,15 @@ fn a_service_that_exits_with_0_does_not_complete_the_step() {
     assert!(!bench.runs(&key(1, "test")));
     assert_eq!(bench.report(1).status, AllocStatus::Failed);
 }
+
+#[test]
+fn the_wait_for_a_shared_network_is_no_busy_loop_outside_steps_either() {
+    let mut job = assignment(1, 1, JobKind::Service { replicas: 1 }, &["web", "side"]);
+    Arc::make_mut(&mut job.spec).tasks[1].options.network_of = Some(key(1, "web").task);
+    let mut bench = synced();
+    bench.order(vec![job], Vec::new());
+    let now = Timestamp(bench.world.now);
+    assert_ne!(bench.converge.next_deadline(now), Some(now));
+    bench.settle();
+    assert!(bench.runs(&key(1, "side")));
+}
