@@ -74,7 +74,7 @@ fn build_queues<'s>(state: &'s State, requests: Vec<PlacementRequest<'s>>) -> Qu
     };
     let mut highest: BTreeMap<Option<&ProjectName>, u8> = BTreeMap::new();
     for request in requests
-        .chunk_by(|one, other| one.equivalence_key() == other.equivalence_key())
+        .chunk_by(|one, other| std::ptr::eq(one.spec, other.spec) && one.id == other.id)
         .filter_map(<[_]>::first)
     {
         let known = highest.entry(circle(request)).or_default();
@@ -174,7 +174,7 @@ impl<'s> PlacementRound<'_, 's> {
 
     fn place(&mut self, QueueEntry { request, overdue, .. }: &QueueEntry<'s>) {
         let equal = request.is_interchangeable(self.state);
-        if equal && self.unplaceable.contains(&request.equivalence_key()) {
+        if equal && self.unplaceable.contains(&request.equivalence_key(self.state)) {
             if let Some(unplaced) = self.plan.unplaced.get_mut(request.id) {
                 unplaced.count += 1;
             }
@@ -206,7 +206,7 @@ impl<'s> PlacementRound<'_, 's> {
         }
         match pending {
             Some(pending) => self.victims.entry(request.id).or_default().extend(pending.victims),
-            None if equal => drop(self.unplaceable.insert(request.equivalence_key())),
+            None if equal => drop(self.unplaceable.insert(request.equivalence_key(self.state))),
             None => {}
         }
     }

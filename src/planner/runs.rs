@@ -14,8 +14,8 @@ use crate::model::run::RunId;
 use crate::model::schedule::{MissedRunPolicy, RunTime, Schedule};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepAction;
-use crate::state::format::THIRD;
 use crate::state::budgets::BudgetChange;
+use crate::state::format::THIRD;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Job};
 

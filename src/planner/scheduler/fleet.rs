@@ -15,6 +15,7 @@ use crate::model::name::{GroupName, NodeName, ProjectName};
 use crate::model::node::Node;
 use crate::model::quota::QuotaUsage;
 use crate::model::resources::ResourceKind;
+use crate::model::run::RunId;
 use crate::state::{NodeUse, Placement, State};
 
 /// Maximum number of suitable nodes that are scored for a replica within a group. Internal.
@@ -75,7 +76,7 @@ impl<'s> Fleet<'s> {
         let placed = self.find(request).and_then(|node| self.reserve_on(request, node));
         if placed.is_err()
             && let Some(left) = left
-            && let Some(view) = self.jobs.get_mut(&request.equivalence_key())
+            && let Some(view) = self.jobs.get_mut(&request.equivalence_key(self.state))
         {
             view.replica_spread.restore(state, left);
         }
@@ -85,7 +86,7 @@ impl<'s> Fleet<'s> {
     /// The fleet from the point of view of a replica's job.
     pub(super) fn view(&mut self, request: &PlacementRequest<'s>) -> &mut FleetJobView<'s> {
         let (state, known) = (self.state, &mut self.suitable);
-        let view = self.jobs.entry(request.equivalence_key()).or_insert_with(|| {
+        let view = self.jobs.entry(request.equivalence_key(self.state)).or_insert_with(|| {
             let mut latest = (0..known.len()).rev().take(KINDS_MAX);
             let suitable =
                 latest.find(|at| known[*at].matches(state, request)).unwrap_or_else(|| {
@@ -133,7 +134,7 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
     ) -> Result<&'s Node, NodeRefusals> {
         let state = self.state;
-        let Some(view) = self.jobs.get(&request.equivalence_key()) else {
+        let Some(view) = self.jobs.get(&request.equivalence_key(self.state)) else {
             return Err(NodeRefusals::default());
         };
         if let Some(name) = request.node {
@@ -184,7 +185,10 @@ impl<'s> Fleet<'s> {
         only_open: bool,
     ) -> Result<&'s Node, NodeRefusals> {
         let (state, seed, reserved) = (self.state, seed(request), request.spec.reserved());
-        let view = self.jobs.get(&request.equivalence_key()).ok_or_else(NodeRefusals::default)?;
+        let view = self
+            .jobs
+            .get(&request.equivalence_key(self.state))
+            .ok_or_else(NodeRefusals::default)?;
         let suitable = &mut self.suitable[view.suitable];
         let mut refusals =
             if only_open { NodeRefusals::default() } else { suitable.refusals.clone() };
@@ -294,7 +298,7 @@ impl<'s> Fleet<'s> {
         if let Some(group) = request.group() {
             self.group_nodes.insert(group, &node.name);
         }
-        if let Some(view) = self.jobs.get_mut(&request.equivalence_key()) {
+        if let Some(view) = self.jobs.get_mut(&request.equivalence_key(self.state)) {
             view.replica_spread.add(node);
         }
         Ok(Placement {
@@ -369,11 +373,22 @@ pub(super) fn seed(request: &PlacementRequest<'_>) -> u64 {
 
 impl<'s> PlacementRequest<'s> {
     /// The key that it shares with equivalent replicas of its job.
-    pub(crate) fn equivalence_key(&self) -> EquivalenceKey<'s> {
+    pub(crate) fn equivalence_key(&self, state: &State) -> EquivalenceKey<'s> {
         let step = self.step.map(|(step, _)| {
             let size = self.spec.reserved();
-            (step, [size.cpu_milli, size.memory, size.disk, u64::from(size.gpu)])
+            (
+                step,
+                [size.cpu_milli, size.memory, size.disk, u64::from(size.gpu)],
+                self.is_budgeted(state),
+            )
         });
         (self.id, self.version, step)
+    }
+
+    /// Whether it is a step under a budget. Runs of one workflow differ in that by their parents.
+    pub(super) fn is_budgeted(&self, state: &State) -> bool {
+        self.step.is_some_and(|(step, _)| {
+            state.is_budgeted(&RunId { job: self.id.clone(), number: self.index }, step)
+        })
     }
 }

@@ -49,8 +49,9 @@ pub(crate) struct PlacementRequest<'s> {
     pub(crate) step: Option<(u16, u32)>,
 }
 
-/// Job, version, and step with its resources: replicas with the same key fit on the same nodes.
-pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4])>);
+/// Job, version, and step with its resources and whether it has a budget: replicas with the same
+/// key fit on the same nodes.
+pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4], bool)>);
 
 /// Nodes that were asked to fetch the images of a replica.
 #[derive(Debug, Clone, Copy, Default)]

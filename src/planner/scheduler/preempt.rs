@@ -233,7 +233,7 @@ impl<'s> Fleet<'s> {
                 .into_iter()
                 .collect();
         }
-        let view = self.jobs.get(&request.equivalence_key());
+        let view = self.jobs.get(&request.equivalence_key(self.state));
         let groups = view.into_iter().flat_map(|view| &self.suitable[view.suitable].groups);
         let mut nodes: Vec<_> = groups.flat_map(|group| group.nodes.iter().copied()).collect();
         nodes.sort_by_key(|node| &node.name);
@@ -265,7 +265,7 @@ impl<'s> Fleet<'s> {
     }
 
     fn fits(&self, request: &PlacementRequest<'s>, node: &Node, used: &NodeUse) -> bool {
-        self.jobs.get(&request.equivalence_key()).is_some_and(|view| {
+        self.jobs.get(&request.equivalence_key(self.state)).is_some_and(|view| {
             refusal_now(self.state, request, node, used, &view.replica_spread).is_none()
         })
     }

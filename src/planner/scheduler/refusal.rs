@@ -11,7 +11,6 @@ use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::resources::ResourceKind;
-use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::state::projects::{NodeExclusion, PlacementBlock};
 use crate::state::{NodeUse, State};
@@ -328,9 +327,7 @@ pub(super) fn static_refusal(
     request: &PlacementRequest<'_>,
     node: &Node,
 ) -> Option<NodeRefusal> {
-    if let Some((step, _)) = request.step.filter(|_| !node.reports_usage())
-        && state.is_budgeted(&RunId { job: request.id.clone(), number: request.index }, step)
-    {
+    if request.step.is_some() && !node.reports_usage() && request.is_budgeted(state) {
         return Some(NodeRefusal::Option { option: "budget", needs: "a newer agent" });
     }
     if request.step.is_some() && !node.attributes.contains_key(NodeSpec::OPTIONS) {

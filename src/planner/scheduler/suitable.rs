@@ -13,6 +13,7 @@ pub(super) struct SuitableNodes<'s> {
     /// The first of those jobs, and whether it is a step.
     spec: &'s JobSpec,
     is_step: bool,
+    is_budgeted: bool,
     /// Nodes that match the job's constraints, grouped.
     pub(super) groups: Vec<NodeGroup<'s>>,
     /// Why the other nodes don't.
@@ -46,7 +47,13 @@ impl<'s> SuitableNodes<'s> {
             group.open.push(node);
         }
         let groups = groups.into_values().collect();
-        Self { spec: request.spec, is_step: request.step.is_some(), groups, refusals }
+        Self {
+            spec: request.spec,
+            is_step: request.step.is_some(),
+            is_budgeted: request.is_budgeted(state),
+            groups,
+            refusals,
+        }
     }
 
     /// Whether they are also the suitable nodes of another job. Compares all that
@@ -64,6 +71,7 @@ impl<'s> SuitableNodes<'s> {
         };
         one.reserved() == other.reserved()
             && self.is_step == request.step.is_some()
+            && self.is_budgeted == request.is_budgeted(state)
             && one.placement == other.placement
             && one.restart.until_success == other.restart.until_success
             && one.tasks.len() == other.tasks.len()

@@ -584,3 +584,33 @@ fn on_probation_nothing_is_taken_back_that_was_replaced() {
         }
     }
 }
+
+#[test]
+fn only_the_run_whose_parent_has_a_budget_avoids_an_old_agent() {
+    use crate::jobfile::{Format, read};
+    use crate::model::node::NodeSpec;
+    use crate::model::workflow::StepAction;
+    use crate::state::runs::RunChange;
+
+    let (mut world, mut spec) = (World::new(&[]), Node::example("old").spec);
+    spec.attributes.insert(NodeSpec::OPTIONS.into(), String::new());
+    world.apply(Command::RaiseFormat { format: crate::state::format::THIRD });
+    world.apply(Command::RegisterNode { spec });
+    let file = "{ job: inner, steps: { a: { run: x } } }\n---\n\
+                { job: outer, budget: { cost: 1 }, steps: { a: { job: inner } } }";
+    let jobs = read(file, Format::Yaml).unwrap();
+    for job in &jobs {
+        world.submit(job);
+        let (inputs, trigger, by) = Default::default();
+        let start = RunChange::Start { job: job.id(), inputs, trigger, by };
+        world.apply(Command::ChangeRuns(Box::new(start)));
+    }
+    let action = &jobs[0].workflow.as_ref().unwrap().steps[0].action;
+    let StepAction::Task(task) = action else { panic!() };
+    let mut fleet = Fleet::new(&world.state);
+    for (run, fits) in [(1, true), (2, false)] {
+        let request = ask(&world.state, "inner", run, None);
+        let request = PlacementRequest { spec: &task.spec, step: Some((0, 0)), ..request };
+        assert_eq!(fleet.place(&request).is_ok(), fits);
+    }
+}
