@@ -39,6 +39,8 @@ fn conflict(task: &TaskSpec) -> Option<&'static str> {
         Some("can't detect changes of a fetched file; add sha256 to each entry of fetch")
     } else if sources.any(|one| matches!(one, VolumeSource::Path(_) | VolumeSource::Named(_))) {
         Some("can't detect changes in a volume; pass the files as artifacts of an earlier step")
+    } else if !task.options.step.questions.is_empty() {
+        Some("can't know the answers to questions; ask them in an earlier step")
     } else if pulls_tag && task.options.secrets.registry.is_some() {
         Some("can't resolve a tag with pull_policy: always and a registry secret; add @sha256:…")
     } else {
@@ -72,6 +74,8 @@ mod tests {
             ("image: x, fetch: ['https://a.example/b']", "add sha256"),
             ("image: x, volumes: ['data:/data']", "in a volume"),
             ("image: x, pull_policy: always, registry: { secret: hub }", "registry secret"),
+            ("run: x, questions: { a: {} }", "answers to questions"),
+            ("run: x, services: { db: { image: x, volumes: ['data:/data'] } }", "in a volume"),
             ("job: b", "steps that run a task"),
         ] {
             let problems = read(&file(&format!("{keys}, cache: true")), Format::Yaml).unwrap_err();

@@ -114,10 +114,7 @@ fn read_with(
 ) -> Result<Vec<JobSpec>, Vec<Problem>> {
     let jobs = jobs(text, format, project, &mut report);
     report.explain_spaces(0, text);
-    match report.finish() {
-        Some(problems) => Err(problems),
-        None => Ok(jobs),
-    }
+    report.finish().map_or(Ok(jobs), Err)
 }
 
 fn jobs(

@@ -63,7 +63,11 @@ fn check_warm(task: &TaskSpec, warm: &Item<'_>, fields: &Fields<'_>, report: &mu
     if task.image().is_none() || fields.get("run").is_none() {
         return warm.invalid(report, "applies to steps with image and run only; remove it");
     }
-    if task.resources.gpu > 0 || task.resources.disk.is_some() {
+    let resources = fields.get("resources");
+    let resources = resources.and_then(|item| item.fields(&mut Diagnostics::default(), ""));
+    // The task has no GPU yet if their number is an expression.
+    let names_gpu = resources.is_some_and(|all| all.get("gpu").is_some());
+    if names_gpu || task.resources.gpu > 0 || task.resources.disk.is_some() {
         warm.invalid(report, "conflicts with gpu and disk in resources; remove one of them");
     }
     let others = keys::names(&keys::TASK).filter(|key| !WARM_KEYS.split(' ').any(|it| it == *key));
@@ -199,6 +203,8 @@ mod tests {
             ("image: a, run: x, warm: true, pid: host", "pid: conflicts with warm"),
             ("image: a, run: x, warm: true, secrets: [key]", "secrets: conflicts with warm"),
             ("image: a, run: x, warm: true, resources: { gpu: 1 }", "conflicts with gpu"),
+            ("image: a, run: x, warm: true, resources: { gpu: '${{ 1 }}' }", "with gpu"),
+            ("image: a, run: x, warm: true, resources: { disk: '${{ 1 }}Gi' }", "and disk"),
             ("image: a, services: { it: { image: b } }", "has the name of its step"),
             ("image: a, services: { db: { command: x } }", "the step is a container"),
             ("image: a, services: { db: { image: b, hostname: x } }", "move it to the step"),

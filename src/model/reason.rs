@@ -233,6 +233,8 @@ reasons! {
     "budget_exhausted" => BudgetExhausted { budget: Box<str>, spent: u64, estimate: u64, limit: u64 },
     /// Running steps may still spend the rest of a budget.
     "budget_reserved" => BudgetReserved { budget: Box<str> },
+    /// A step under a budget has no estimate before its first attempt has ended.
+    "estimate_unknown" => EstimateUnknown { budget: Box<str> },
     /// A user changed a budget.
     "budget_set" => BudgetSet { of: Box<str>, limits: Box<str> },
     /// The gate was approved, or got its signal.

@@ -81,6 +81,9 @@ impl Request {
                 let spec = Arc::new(JobSpec { image_update: None, ..(**spec).clone() });
                 codec::to_bytes(&Command::SubmitJob { spec, if_version: *if_version })?
             }
+            Command::ChangeRuns(change) => {
+                codec::to_bytes(&Command::ChangeRuns(Box::new(change.without_time())))?
+            }
             _ => codec::to_bytes(&command)?,
         };
         let fingerprint = xxh3_64(&bytes);

@@ -19,6 +19,9 @@ pub struct StartBackfill {
     /// How many runs may run at the same time; 1 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parallel: Option<u32>,
+    /// Whether cached steps run too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_cache: bool,
     /// Values for inputs, instead of those of the trigger.
     #[serde(default)]
     #[schema(value_type = Object)]

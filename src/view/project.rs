@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::budget::Spending;
 use super::time::Time;
 
 /// Stands for all projects where a name is shared.
@@ -80,6 +81,9 @@ pub struct ProjectStatus {
     pub row: ProjectRow,
     /// Jobs with replicas that are not placed, by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
+    /// The budget of its runs in the current period, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub budget: Option<Spending>,
     /// The policies that apply to its jobs.
     pub policies: Vec<String>,
     /// The names that are shared by it or with it, then the first of the others that it owns.

@@ -71,6 +71,9 @@ impl Render for Reason {
             Self::BudgetReserved { budget } => {
                 format!("waits for running steps, which have reserved the budget for {budget}")
             }
+            Self::EstimateUnknown { budget } => format!(
+                "waits for the step's first attempt, since {budget} has a budget; set estimate"
+            ),
             Self::BudgetSet { of, limits } if limits.is_empty() => {
                 format!("budget of {of} removed")
             }

@@ -7,8 +7,8 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::backfill::BackfillStatus;
-use super::cache::CacheStatus;
 use super::budget::Spending;
+use super::cache::CacheStatus;
 use super::time::Time;
 
 /// A run in a list.

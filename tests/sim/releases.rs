@@ -16,6 +16,8 @@ use super::user::{BATCH, UserRequest, UserState, submit};
 
 /// The workflow.
 pub const RELEASE: &str = "release";
+/// A workflow that only backfills start.
+pub const NIGHTLY: &str = "nightly";
 /// The batch job that a step of it starts.
 pub const LOADER: &str = "loader";
 /// Timeout for one request.
@@ -64,7 +66,21 @@ fn jobs() -> Value {
             "tidy": task(json!({ "needs": { "ship": "ended" }, "concurrency": RELEASE })),
         },
     });
-    json!([task(json!({ "job": LOADER })), release])
+    let nightly = json!({
+        "job": NIGHTLY,
+        "concurrency": NIGHTLY,
+        "trigger": { "cron": "0 0 * * *", "until": "2001-01-31" },
+        "steps": {
+            "sum": task(json!({
+                "cache": true,
+                "environment": { OWNER: "${{ trigger.date }}" },
+                "outputs": [OWNER],
+            })),
+            // It never writes its output.
+            "lint": task(json!({ "allow_failure": true, "outputs": [OWNER] })),
+        },
+    });
+    json!([task(json!({ "job": LOADER })), release, nightly])
 }
 
 /// One request; the body of its answer, if that is a success.
@@ -107,7 +123,7 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
             let body = json!({ "action": action, "job": RELEASE, "run": number, "now": now });
             ("POST", "/v1/runs/control".to_owned(), body)
         };
-        let (method, path, body) = match below(16) {
+        let (method, path, body) = match below(19) {
             0 | 1 => {
                 let path = format!("/v1/hooks/{RELEASE}");
                 request(client, Some(secret), ("POST", &path), &Value::Null).await;
@@ -118,6 +134,11 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
             9 | 10 => ("POST", of_run("retry"), json!({})),
             11 => control("cancel", below(2) == 0),
             12 => control("pause", false),
+            13..16 => {
+                let (from, until) = ("2001-01-01", format!("2001-01-0{}", 1 + below(3)));
+                let body = json!({ "job": NIGHTLY, "from": from, "until": until, "parallel": 2 });
+                ("POST", "/v1/runs/backfill".to_owned(), body)
+            }
             _ => control("resume", false),
         };
         submit(api.clone(), servers, UserRequest::new(method, path, body), user_state.clone())
@@ -125,13 +146,17 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
     }
 }
 
-/// At the end the workflow is stopped, and all its runs end.
+/// At the end the workflows are stopped, and all their runs end.
 pub fn check_ended(state: &State) -> Result<(), Divergence> {
-    let id = RELEASE.parse().unwrap();
+    [RELEASE, NIGHTLY].into_iter().try_for_each(|name| check_stopped(state, name))
+}
+
+fn check_stopped(state: &State, name: &str) -> Result<(), Divergence> {
+    let id = name.parse().unwrap();
     if state.job(&id).is_some_and(|job| !job.stopped) {
         return Err(Divergence::NeedsRequest(UserRequest::new(
             "DELETE",
-            format!("/v1/jobs/{RELEASE}"),
+            format!("/v1/jobs/{name}"),
             Value::Null,
         )));
     }

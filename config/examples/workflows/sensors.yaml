@@ -30,6 +30,7 @@ steps:
     image: busybox:1.37
     matrix: { hall: [a, b, c, d, e, f, g, h, i, j] }
     concurrency: { group: gateway, max: 4 }      # the gateway answers so many at a time
+    estimate: { requests: 50 }
     retry: { attempts: 3, delay: 2s..20s }
     timeout: 1m
     # Replace the second line by the way to your sensors, for example

@@ -97,8 +97,10 @@ pub(crate) fn status(state: &State, now: Timestamp, name: &ProjectName) -> Optio
     };
     let (names, more_names) = ownership::names(state, name);
     let exceptions = state.jobs_of(name).flat_map(|(id, _)| ownership::exceptions(state, id));
+    let limited = state.budgets().limited_projects().find(|id| id.project() == name);
     Some(ProjectStatus {
         row,
+        budget: limited.map(|id| super::budget::row(state, now, &id)),
         names,
         more_names,
         exceptions: exceptions.take(API_PAGE_ROWS_MAX).collect(),

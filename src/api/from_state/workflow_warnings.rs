@@ -1,10 +1,12 @@
 //! Warnings about a workflow at submission that depend on other jobs, variables and the cluster.
 
+use crate::api::projects::usage::prices;
 use crate::limits::CHECK_WORK_MS;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::schedule::Schedule;
 use crate::model::work::{MILLISECOND, WorkMeter};
+use crate::model::workflow::budget::COST;
 use crate::model::workflow::{Gate, GateCondition, JobEvent, StepAction, TriggerEvent, Workflow};
 use crate::state::State;
 use crate::state::runs::check_set;
@@ -27,6 +29,12 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
     let has_ended = |(.., schedule): (_, _, &Schedule)| schedule.next(state.stamp().at).is_none();
     if workflow.schedules().any(has_ended) {
         found.push("trigger.until has passed, so that the schedule starts no run".to_owned());
+    }
+    let mut budgets =
+        workflow.budgets.iter().flat_map(|all| all.run.iter().chain(all.steps.values()));
+    if budgets.any(|budget| budget.limits.0.contains_key(COST)) && prices(state).is_none() {
+        let text = "budget.cost counts only what steps report; set orch/prices to count resources";
+        found.push(text.to_owned());
     }
     found.extend(of_steps(state, workflow, &find).take(WARNINGS_SHOWN));
     found.extend(missing_output(workflow, &find));

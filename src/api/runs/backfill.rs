@@ -32,7 +32,7 @@ pub(crate) async fn start_backfill(
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(request, bytes): SizedJsonBody<StartBackfill>,
 ) -> Result<(StatusCode, Indexed<BackfillStatus>), Problem> {
-    let StartBackfill { job, from, until, parallel, inputs } = request;
+    let StartBackfill { job, from, until, parallel, no_cache, inputs } = request;
     let name: JobName = job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
     let job = JobId { project: project(query.project.as_deref())?, name };
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
@@ -49,7 +49,8 @@ pub(crate) async fn start_backfill(
             )
             .map_err(|why| Problem::invalid(format!("backfill: {why}")))
     };
-    let plan = Box::new(context.work.parse(bytes, plan).await??);
+    let mut plan = Box::new(context.work.parse(bytes, plan).await??);
+    plan.no_cache = no_cache;
     let change = RunChange::Backfill { job: job.clone(), plan, by: caller.name().to_owned() };
     context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
     let view = context.newest().await?;

@@ -24,9 +24,10 @@ use crate::model::access::{self, Permission, Role};
 use crate::model::expression::Value;
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
+use crate::model::schedule::RunTime;
 use crate::model::workflow::{GateCondition, StepAction, StepCache};
 use crate::state::format::THIRD;
-use crate::state::runs::{RunChange, RunSelection, RunVerb};
+use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
 use crate::state::{Command, Reply};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -85,9 +86,16 @@ pub(crate) async fn start_run(
     let job = JobId { project: project(query.project.as_deref())?, name };
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let mut trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
-    // Below that format, no step is cached.
-    if ask.no_cache && context.newest().await?.state.format() >= THIRD {
-        trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
+    let state = context.newest().await?.state;
+    // Below that format, no step is cached, and no run has a time.
+    if state.format() >= THIRD {
+        if ask.no_cache {
+            trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
+        }
+        let workflow = state.job(&job).and_then(|job| job.spec().workflow.as_ref());
+        if let Some((.., schedule)) = workflow.and_then(|workflow| workflow.schedules().next()) {
+            add_time(&mut trigger, RunTime::in_zone(context.clock.now(), &schedule.zone));
+        }
     }
     let inputs = context.work.parse(bytes, move || values(ask.inputs)).await??;
     let row = start(&context, key, job, inputs, trigger, caller.name().to_owned()).await?;

@@ -7,5 +7,11 @@ pub(super) mod change;
 pub(super) mod hook;
 pub(super) mod read;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
-    &[artifacts::ROUTES, backfill::ROUTES, budgets::ROUTES, change::ROUTES, hook::ROUTES, read::ROUTES];
+pub(crate) const RESOURCES: crate::permissions::Resources = &[
+    artifacts::ROUTES,
+    backfill::ROUTES,
+    budgets::ROUTES,
+    change::ROUTES,
+    hook::ROUTES,
+    read::ROUTES,
+];

@@ -15,10 +15,10 @@ use crate::model::schedule::RunTime;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::BackfillPlan;
 use crate::model::workflow::StepQuestion;
-use crate::state::runs::cache::CacheLookup;
 use crate::model::workflow::budget::parse_usage;
 use crate::state::Command;
 use crate::state::budgets::BudgetChange;
+use crate::state::runs::cache::CacheLookup;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
 
 pub(super) const CASES: &[Case] = &[

@@ -271,8 +271,17 @@ pub(crate) async fn run(args: RunsArgs, context: &Context) -> Outcome {
             budgets::costs(args.job.as_ref(), &args.project, &args.report, context).await
         }
         None => list(args.job.as_ref(), &args.project, args.active, context).await,
-        Some(RunsVerb::Start { job, project, backfill: Some(days), parallel, inputs, detach, .. }) => {
-            backfill::run(&job.id(&project)?, days, parallel, inputs, detach, context).await
+        Some(RunsVerb::Start {
+            job,
+            project,
+            backfill: Some(days),
+            parallel,
+            inputs,
+            no_cache,
+            detach,
+        }) => {
+            backfill::run(&job.id(&project)?, days, parallel, inputs, no_cache, detach, context)
+                .await
         }
         Some(RunsVerb::Start { job, project, inputs, no_cache, detach, .. }) => {
             let row = start(&job.id(&project)?, inputs, no_cache, context).await?;

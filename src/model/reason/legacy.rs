@@ -219,6 +219,7 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         | Reason::BudgetWarning { .. }
         | Reason::BudgetExhausted { .. }
         | Reason::BudgetReserved { .. }
+        | Reason::EstimateUnknown { .. }
         | Reason::BudgetSet { .. }
         | Reason::CanaryStep { .. }
         | Reason::CanaryFailed { .. }

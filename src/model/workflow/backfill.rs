@@ -21,6 +21,8 @@ pub struct BackfillPlan {
     pub inputs: BTreeMap<String, Value>,
     /// How many run at the same time.
     pub parallel: u32,
+    /// Cached steps run too.
+    pub no_cache: bool,
 }
 
 impl Workflow {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::BudgetTable;
 use crate::limits::RUN_DEPTH_MAX;
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::model::workflow::budget::{Amounts, Budget, BudgetPeriod};
@@ -145,6 +145,26 @@ impl State {
     /// Whether a step is part of the cleanup of a cancelled run, which no budget stops.
     pub fn is_cleanup(&self, run: &RunId, step: u16) -> bool {
         self.step_chain(run, step).iter().any(|(run, step)| run.cancelled && !run.stops(*step))
+    }
+
+    /// The workflow and name of a step under a budget that has no `estimate` and no history.
+    pub(crate) fn unestimated_step(&self, id: &RunId, step: u16) -> Option<(JobId, String)> {
+        let workflow = &self.runs.get(id)?.workflow;
+        let name = &workflow.steps[usize::from(step)].name;
+        let is_known =
+            workflow.budgets.as_ref().is_some_and(|all| all.estimates.contains_key(name))
+                || self.budgets.recent.get(&id.job).is_some_and(|steps| steps.contains_key(name));
+        (!is_known && self.is_budgeted(id, step)).then(|| (id.job.clone(), name.clone()))
+    }
+
+    /// An account with a budget under which an attempt at such a step runs already.
+    pub(crate) fn awaited_estimate(&self, id: &RunId, step: u16) -> Option<AccountId> {
+        let key = self.unestimated_step(id, step)?;
+        self.accounts_of(id, step).into_iter().find(|account| {
+            let [first, last] = [0, u64::MAX].map(|id| (key.clone(), account.clone(), AllocId(id)));
+            self.budgets.unestimated.range(first..=last).next().is_some()
+                && self.budget_of(account).is_some()
+        })
     }
 
     /// What an attempt is expected to spend: its `estimate`, or else the most of the last attempts.

@@ -28,6 +28,8 @@ type DayKey = (u64, JobId, String);
 pub struct Meter {
     pub accounts: Vec<AccountId>,
     pub estimate: Amounts,
+    /// Its workflow and step, if that is under a budget and had no estimate.
+    pub unestimated: Option<(JobId, String)>,
     /// What was added to its accounts so far.
     pub counted: Amounts,
     /// The price of its resources when it was placed.
@@ -57,6 +59,8 @@ pub struct BudgetTable {
     pub(super) recent: OrdMap<JobId, OrdMap<String, Vec<Amounts>>>,
     days: OrdMap<ProjectName, OrdMap<DayKey, Arc<Amounts>>>,
     pub(crate) checked_at: Option<Timestamp>,
+    /// Index of the `meters` without an estimate, by step and account.
+    pub(crate) unestimated: OrdSet<((JobId, String), AccountId, AllocId)>,
     /// Index of `holds`, by `is_exhausted` and account.
     pub(crate) queues: OrdMap<(bool, AccountId), OrdSet<CellId>>,
 }
@@ -112,6 +116,25 @@ impl BudgetTable {
         let waits = self.queues.keys().next().is_some_and(|(is_exhausted, _)| !is_exhausted);
         let due = self.checked_at.unwrap_or_default() + Millis(BUDGET_CHECK_MS);
         (waits || !self.meters.is_empty()).then_some(due)
+    }
+
+    pub(crate) fn put_meter(&mut self, id: AllocId, meter: Arc<Meter>) {
+        if let Some(step) = &meter.unestimated {
+            for account in &meter.accounts {
+                self.unestimated.insert((step.clone(), account.clone(), id));
+            }
+        }
+        self.meters.insert(id, meter);
+    }
+
+    pub(crate) fn take_meter(&mut self, id: AllocId) -> Option<Arc<Meter>> {
+        let meter = self.meters.remove(&id)?;
+        if let Some(step) = &meter.unestimated {
+            for account in &meter.accounts {
+                self.unestimated.remove(&(step.clone(), account.clone(), id));
+            }
+        }
+        Some(meter)
     }
 
     pub(crate) fn put_hold(&mut self, cell: CellId, hold: Hold) {
@@ -203,7 +226,7 @@ impl Table for BudgetTable {
         match row {
             BudgetRow::Project(id, budget) => drop(self.projects.insert(id, budget)),
             BudgetRow::Account(id, account) => drop(self.accounts.insert(id, account)),
-            BudgetRow::Meter(id, meter) => drop(self.meters.insert(id, meter)),
+            BudgetRow::Meter(id, meter) => self.put_meter(id, meter),
             BudgetRow::Hold(cell, hold) => self.put_hold(cell, *hold),
             BudgetRow::Recent(job, step, last) => {
                 self.recent.entry(job).or_default().insert(step, last);

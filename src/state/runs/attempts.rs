@@ -107,7 +107,8 @@ impl ApplyContext<'_> {
                 return None;
             }
         };
-        let spec = run.with_time_variables(super::resources::resized(spec, sized.as_deref()));
+        let spec = super::resources::resized(spec, sized.as_deref());
+        let spec = run.with_time_variables(spec, task.cache.is_some());
         // The cells of a step often run the same.
         let last = self.state.newest_of(&row.job).next().and_then(|alloc| alloc.own_spec.as_ref());
         let spec = last.filter(|last| **last == spec).cloned().unwrap_or(spec);

@@ -13,11 +13,12 @@ use super::run_time::add_time;
 use super::start::RunRequest;
 use super::triggers::scheduled_context;
 use crate::limits::BACKFILL_FAILURES_KEPT;
+use crate::model::expression::Value;
 use crate::model::name::JobId;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::schedule::RunTime;
 use crate::model::work;
-use crate::model::workflow::{BackfillPlan, OverlapPolicy};
+use crate::model::workflow::{BackfillPlan, OverlapPolicy, StepCache};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
@@ -121,6 +122,9 @@ impl ApplyContext<'_> {
         let number = runs.workflow_state(id).map_or(0, |of_job| of_job.last) + 1;
         let mut details = scheduled_context("backfill", time.at);
         add_time(&mut details, time);
+        if plan.no_cache {
+            details.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
+        }
         let (inputs, by) = (plan.inputs.clone(), backfill.by.clone());
         self.work.add(work::of(&inputs));
         self.change_backfill(id, |backfill| {

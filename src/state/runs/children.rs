@@ -391,7 +391,8 @@ impl ApplyContext<'_> {
                 trigger: trigger
                     .into_iter()
                     .chain(run.time_fields())
-                    .chain(run.held_groups()).chain(bypass)
+                    .chain(run.held_groups())
+                    .chain(bypass)
                     .collect(),
                 by,
                 depth: run.depth + 1,

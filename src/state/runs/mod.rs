@@ -10,6 +10,7 @@ mod backfill;
 mod bounds;
 pub mod cache;
 mod cancel;
+mod change;
 mod check_job;
 mod children;
 mod control;
@@ -35,11 +36,8 @@ mod triggers;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-
 pub(super) use self::bounds::CellCount;
+pub use self::change::RunChange;
 pub(super) use self::control::RunAction;
 pub use self::control::{RunSelection, RunVerb};
 pub use self::run::{Cell, Run, StepState, chain_hash};
@@ -52,117 +50,6 @@ pub use self::table::{RunTable, WorkflowState};
 pub(super) use self::triggers::TriggerKey;
 pub use self::triggers::{HookSecret, NextScheduled};
 use super::State;
-use crate::model::expression::Value;
-use crate::model::name::{JobId, ProjectName};
-use crate::model::run::RunId;
-use crate::model::schedule::RunTime;
-use crate::model::time::Timestamp;
-use crate::model::workflow::BackfillPlan;
-
-/// A change of runs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RunChange {
-    /// Starts a run.
-    Start {
-        /// The workflow.
-        job: JobId,
-        /// Its inputs.
-        inputs: BTreeMap<String, Value>,
-        /// What starts it: `kind` and details.
-        trigger: BTreeMap<String, Value>,
-        /// The user that starts it, for the ledger.
-        by: String,
-    },
-    /// Starts the runs of a schedule that are due.
-    Due {
-        /// The workflow.
-        job: JobId,
-        /// The version whose schedule it is.
-        version: u64,
-        /// The index of the trigger.
-        trigger: u16,
-        /// Only if this was the next time until now.
-        expected: Option<Timestamp>,
-        /// The times that have a run.
-        times: Vec<Timestamp>,
-        /// The next time; none: there is none.
-        next: Option<Timestamp>,
-    },
-    /// Fires the timers that are due: the ends of delays, and the timeouts of gates and attempts.
-    Timers {
-        /// Everything up to this time.
-        up_to: Timestamp,
-    },
-    /// Answers a gate.
-    Answer {
-        run: RunId,
-        /// The name of the step.
-        step: String,
-        /// Whether the run may continue.
-        yes: bool,
-        /// Values for later steps.
-        answers: BTreeMap<String, Value>,
-        /// The user that answers.
-        by: String,
-    },
-    /// Pauses, resumes or cancels runs.
-    Control {
-        /// The selected runs.
-        of: RunSelection,
-        /// The operation.
-        verb: RunVerb,
-        /// The user that requests it.
-        by: String,
-    },
-    /// Runs steps again.
-    Retry {
-        run: RunId,
-        /// From this step on; none: all that have failed.
-        from: Option<String>,
-        /// The user that requests it.
-        by: String,
-    },
-    /// Sets the webhook secret with which programs start runs; none disables the webhook.
-    Hook {
-        /// The workflow.
-        job: JobId,
-        /// The secret.
-        hook: Option<HookSecret>,
-    },
-    /// Records that the notification of a failed run was delivered, or could not be.
-    Told {
-        run: RunId,
-        /// The result of the delivery.
-        text: String,
-    },
-    /// Like `Due`, for a schedule that is not in UTC.
-    DueInZone {
-        job: JobId,
-        version: u64,
-        trigger: u16,
-        expected: Option<Timestamp>,
-        times: Vec<RunTime>,
-        next: Option<Timestamp>,
-    },
-    /// Starts a backfill.
-    Backfill { job: JobId, plan: Box<BackfillPlan>, by: String },
-    /// Looks up cells of a cached step.
-    Cache(cache::CacheLookup),
-}
-
-impl RunChange {
-    /// The project in which a user changes something.
-    pub(crate) fn project(&self) -> Option<&ProjectName> {
-        match self {
-            Self::Start { job, .. } | Self::Hook { job, .. } => Some(&job.project),
-            Self::Backfill { job, .. } => Some(&job.project),
-            Self::DueInZone { .. } => None,
-            Self::Answer { run, .. } | Self::Retry { run, .. } => Some(&run.job.project),
-            Self::Control { of, .. } => Some(&of.project),
-            Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } | Self::Cache(_) => None,
-        }
-    }
-}
 
 impl State {
     /// Runs of workflows.

@@ -7,8 +7,8 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::run_groups::RunGroup;
 use super::cache::CellCache;
+use super::run_groups::RunGroup;
 use crate::limits::{CELL_BYTES, LEDGER_ENTRIES_MAX};
 use crate::model::access::Digest;
 use crate::model::expression::Value;

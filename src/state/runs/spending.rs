@@ -82,6 +82,15 @@ impl ApplyContext<'_> {
         all.min_by_key(|refusal| (!refusal.fails, !refusal.hold.is_exhausted))
     }
 
+    /// A step without an estimate runs one attempt at a time. Its cells wait in a queue of their
+    /// own, so that they delay no other step.
+    fn estimate_refusal(&self, id: &RunId, step: u16) -> Option<BudgetRefusal> {
+        let budget = self.state.awaited_estimate(id, step)?.to_string().into();
+        let account = AccountId::Run(id.clone(), Some(self.state.unestimated_step(id, step)?.1));
+        let hold = Hold { account, name: String::new(), is_exhausted: false };
+        Some(BudgetRefusal { hold, why: Reason::EstimateUnknown { budget }, fails: false })
+    }
+
     /// Whether the budgets allow an attempt at a cell. If not, the cell waits, or its run fails.
     pub(super) fn admit_spending(&mut self, id: &RunId, step: u16, cell: u32) -> bool {
         if !self.state.is_budgeted(id, step) || self.state.is_cleanup(id, step) {
@@ -90,7 +99,10 @@ impl ApplyContext<'_> {
         let (accounts, estimate) =
             (self.state.accounts_of(id, step), self.state.estimate_of(id, step));
         self.work.add_each(accounts.len(), cost::ROW);
-        let Some(refusal) = self.budget_refusal(&accounts, &estimate) else { return true };
+        let refusal = self.budget_refusal(&accounts, &estimate);
+        let Some(refusal) = refusal.or_else(|| self.estimate_refusal(id, step)) else {
+            return true;
+        };
         if refusal.hold.is_exhausted {
             self.handle_exhausted(id, &refusal);
         }
@@ -157,9 +169,16 @@ impl ApplyContext<'_> {
             account.reserved.add_bounded(&estimate, self.state.budget_of(id).as_ref());
             self.store_account(id, account);
         }
-        let meter =
-            Meter { accounts, estimate, counted: Amounts::default(), hourly, stopped: None };
-        self.state.budgets.meters.insert(id, Arc::new(meter));
+        let unestimated = self.state.unestimated_step(&run, step);
+        let meter = Meter {
+            accounts,
+            estimate,
+            unestimated,
+            counted: Amounts::default(),
+            hourly,
+            stopped: None,
+        };
+        self.state.budgets.put_meter(id, Arc::new(meter));
     }
 
     /// Whether the cell of an attempt has yet to handle its end.
@@ -175,12 +194,13 @@ impl ApplyContext<'_> {
         let attempt = alloc.grant.attempt.as_ref().filter(|_| !self.state.is_format_2())?;
         let (run, now, mut total) = (run_of(alloc), self.stamp.at, Amounts::default());
         alloc.tasks.values().for_each(|task| total.add_all(&task.usage));
-        let mut meter = match self.state.budgets.meters.remove(&alloc.id) {
+        let mut meter = match self.state.budgets.take_meter(alloc.id) {
             Some(meter) => Arc::unwrap_or_clone(meter),
             None if total.is_empty() || !self.is_open_attempt(alloc) => return None,
             None => Meter {
                 accounts: self.state.accounts_of(&run, attempt.step),
                 estimate: Amounts::default(),
+                unestimated: None,
                 counted: Amounts::default(),
                 hourly: Amount(0),
                 stopped: None,
@@ -220,7 +240,7 @@ impl ApplyContext<'_> {
         }
         let stopped = meter.stopped.clone();
         if !alloc.ended() {
-            self.state.budgets.meters.insert(alloc.id, Arc::new(meter));
+            self.state.budgets.put_meter(alloc.id, Arc::new(meter));
         }
         stopped
     }
@@ -264,7 +284,13 @@ impl ApplyContext<'_> {
                 return self.release_later(id, is_exhausted);
             }
             self.work.add(4 * cost::ROW);
-            if let Some(budget) = budget.as_ref().filter(|_| self.waits_for_budget(cell)) {
+            let waits = self.waits_for_budget(cell) && !is_exhausted;
+            if waits
+                && self.estimate_refusal(&cell.0, cell.1).is_some_and(|it| it.hold.account == *id)
+            {
+                return;
+            }
+            if let Some(budget) = budget.as_ref().filter(|_| waits) {
                 let estimate = self.state.estimate_of(&cell.0, cell.1);
                 match account.shortfall(budget, &estimate) {
                     Some(Shortfall { is_exhausted: false, .. }) => return,
@@ -291,7 +317,9 @@ impl ApplyContext<'_> {
             cell.status == StepStatus::Waiting
                 && matches!(
                     cell.reason,
-                    Reason::BudgetExhausted { .. } | Reason::BudgetReserved { .. }
+                    Reason::BudgetExhausted { .. }
+                        | Reason::BudgetReserved { .. }
+                        | Reason::EstimateUnknown { .. }
                 )
         })
     }
@@ -328,7 +356,7 @@ impl ApplyContext<'_> {
         if self.is_pending(|next| matches!(next, FollowUp::Attempt(alloc) if alloc.id == id)) {
             return;
         }
-        let Some(meter) = self.state.budgets.meters.remove(&id) else { return };
+        let Some(meter) = self.state.budgets.take_meter(id) else { return };
         for id in &meter.accounts {
             let mut account = self.load_account(id);
             account.reserved = account.reserved.minus(&meter.estimate.minus(&meter.counted));

@@ -20,10 +20,11 @@ use orch_view::reason::Render;
 use super::*;
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, StopReason, TaskState};
-use crate::model::name::{AllocId, ProjectName};
+use crate::model::expression::Value;
+use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
-use crate::model::run::RunStatus;
-use crate::model::time::Millis;
+use crate::model::run::{RunId, RunStatus};
+use crate::model::time::{Millis, Timestamp};
 use crate::state::format::{FORMAT, SECOND};
 use crate::state::{
     ApplyOutcome, Command, Placement, Placements, RejectedCode, Reply, Stamp, snapshot,
@@ -66,6 +67,7 @@ impl Played {
         assert_eq!(indexes(&again.runs), indexes(&self.state.runs));
         assert_eq!(again.runs.run_groups, self.state.runs.run_groups);
         assert_eq!(format!("{:?}", again.runs.cache), format!("{:?}", self.state.runs.cache));
+        assert_eq!(again.budgets.unestimated, self.state.budgets.unestimated);
         assert_eq!(again.checksum(), self.state.checksum());
         applied
     }

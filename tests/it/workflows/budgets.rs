@@ -19,12 +19,13 @@ fn a_step_is_stopped_at_its_budget_and_its_costs_are_reported() {
     let cluster = Cluster::single("process");
     let orch = |line: &str| cluster.orch(&line.split(' ').collect::<Vec<_>>());
     orch("project set default --budget cost=2000 --budget-period month").ok();
-    cluster.orch(&["run", &cluster.job_file(PAID), "--detach"]).ok();
+    cluster.orch(&["run", &cluster.job_file(PAID), "--detach"]).ok().says(&["set orch/prices"]);
     run_until(&cluster, "paid.1", |status| step(status, "ask")["state"] == "waiting");
     orch("runs status paid.1").ok().says(&["cost 600 of 500", "approve paid.1 --budget cost="]);
     orch("runs approve paid.1 --budget cots=800").code(4).says(&["no budget for cots"]);
     orch("runs approve paid.1 --budget cost=800").ok();
     assert_eq!(ended(&cluster, "paid.1")["state"], "succeeded");
+    orch("project status default").ok().says(&["of 2000", "this month"]);
     orch("runs --costs").ok().says(&["of 2000", "cost 600.04 of 800", "projected"]);
     orch("runs paid --costs --since 30d --csv").ok().says(&["step,default,paid,,ask,tokens,2400"]);
     let typo = "job: typo\nsteps: { a: { run: 'echo cost=null >> $ORCH_USAGE' } }\n";

@@ -70,7 +70,7 @@ fn equal_content_is_a_hit_and_a_missing_file_is_a_miss() {
 fn a_tag_that_has_moved_is_a_miss() {
     let tag = Tag(format!("orch-test-cache:{}", std::process::id()));
     let cluster = Cluster::single("docker");
-    let keys = "run: 'echo v=$VERSION >> $ORCH_OUTPUT', outputs: [v], cache: true";
+    let keys = "run: 'echo v=$VERSION >> $ORCH_OUTPUT', outputs: [v], cache: true, warm: true";
     let file = format!("job: tag\nsteps: {{ it: {{ image: '{}', {keys} }} }}", tag.0);
     tag.move_to("1");
     cluster.run(&file);

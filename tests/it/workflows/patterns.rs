@@ -8,6 +8,7 @@ job: daily
 trigger: { cron: '30 0 * * *', zone: Europe/Berlin, until: 2024-12-31 }
 steps:
   it: { run: 'test $ORCH_TRIGGER_DATE != 2024-06-03' }
+  zone: { run: 'echo $ORCH_TRIGGER_TIME | grep +0' }
 ";
 
 const SIZED: &str = "
@@ -31,6 +32,7 @@ fn past_days_are_backfilled_and_cells_are_placed_by_their_own_size() {
     backfill("2024-06-01..2024-06-02").ok().says(&["2 of 2 runs succeeded"]);
     cluster.orch(&["runs", "daily"]).ok().says(&["backfill", "2024-06-02T00:30:00+02:00"]);
     backfill("2024-06-03").code(1).says(&["1 failed", "--backfill 2024-06-03T00:30:00+02:00"]);
+    cluster.orch(&["runs", "start", "daily"]).ok();
 
     cluster.submit(SIZED).ok();
     cluster.orch(&["runs", "start", "sized", "--detach"]).ok();

@@ -10,7 +10,7 @@ const SERVICES: &str = r#"job: beside
 steps:
   test:
     image: IMAGE
-    run: wget -qO- http://web:8080/passwd
+    run: wget -qO- http://web:8080/passwd; echo tokens=3 >> $ORCH_USAGE
     services:
       web:
         image: IMAGE
@@ -35,6 +35,7 @@ steps:
       setsid sleep 1000 &
       touch .litter /tmp/litter kept /marker
       echo pid=$! >> $ORCH_OUTPUT
+      echo tokens=5 >> $ORCH_USAGE
       printf 'no line end'
     outputs: [pid]
     artifacts: [kept]
@@ -45,7 +46,7 @@ steps:
     run: |
       test -e /marker
       test ! -e /proc/${{ steps.first.pid }}
-      echo "found [$(ls -A)$(ls -A /tmp)$LEFT$(cat $ORCH_OUTPUT)]" >&2
+      echo "found [$(ls -A)$(ls -A /tmp)$LEFT$(cat $ORCH_OUTPUT $ORCH_USAGE)]" >&2
       exit 7
   third:
     needs: { second: failed }
@@ -93,6 +94,8 @@ fn steps_have_services_questions_and_warm_containers() {
     says(&status, "third", "500ms");
     let logs = cluster.orch(&["logs", "warm"]).ok();
     logs.says(&["| no line end", "| found [kept]"]);
+    let costs = cluster.orch(&["runs", "--costs", "--csv"]).ok();
+    costs.says(&["beside,,,tokens,3", "warm,,,tokens,5"]);
 
     // The step and its question outlast the agent.
     let asks = |status: &Value| only_cell(status, "it")["question"]["text"] == "How many?";

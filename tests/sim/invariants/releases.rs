@@ -11,7 +11,7 @@ use orch::state::State;
 use orch::state::runs::Run;
 
 use crate::machine::OWNER;
-use crate::releases::{LOADER, RELEASE};
+use crate::releases::{LOADER, NIGHTLY, RELEASE};
 
 pub fn check(index: u64, before: &State, now: &State) {
     let id = RELEASE.parse().unwrap();
@@ -31,6 +31,20 @@ pub fn check(index: u64, before: &State, now: &State) {
     };
     assert!(at_once <= 1, "entry {index}: runs overlap: {active:#?}");
     groups(index, now);
+    backfills(index, now);
+}
+
+/// Runs take turns, have the result of their own day, and don't fail by an allowed failure.
+fn backfills(index: u64, state: &State) {
+    let id = NIGHTLY.parse().unwrap();
+    let running = state.runs().of(&id).filter(|run| run.status == RunStatus::Running).count();
+    assert!(running <= 1, "entry {index}: {running} runs of {id} are in one concurrency group");
+    for run in state.runs().of(&id) {
+        let sum = run.cell(step(run, "sum"), 0).filter(|cell| cell.status == StepStatus::Succeeded);
+        let Some(sum) = sum else { continue };
+        assert_eq!(sum.outputs.get(OWNER), run.trigger.get("date"), "entry {index}: {run:#?}");
+        assert!(run.cancelled || run.status != RunStatus::Failed, "entry {index}: {run:#?}");
+    }
 }
 
 fn step(run: &Run, name: &str) -> u16 {

@@ -68,6 +68,10 @@ pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
     };
     let when = |is: bool, text: &str| if is { text.to_owned() } else { String::new() };
     let by = when(!row.created_by.is_empty(), &format!(" by {}", row.created_by));
+    let budget = status
+        .budget
+        .as_ref()
+        .and_then(|budget| Some(format!("{} this {}", budget.message, budget.period.as_ref()?)));
     text.push_str("\n\n");
     for (name, value) in [
         ("description", row.description.clone()),
@@ -79,6 +83,7 @@ pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
         ("defaults", amounts(|one| row.defaults.get(one.as_str()).copied())),
         ("nodes", row.nodes.join(" and ") + &when(row.exclusive, " (exclusive)")),
         ("isolated", when(row.isolate, "yes")),
+        ("budget", budget.unwrap_or_default()),
         ("policies", status.policies.join(", ")),
     ] {
         if !value.is_empty() {

@@ -37,11 +37,18 @@ pub(super) async fn run(
     DayRange(from, until): DayRange,
     parallel: Option<u32>,
     inputs: Vec<NameValue>,
+    no_cache: bool,
     detach: bool,
     context: &Context,
 ) -> Outcome {
-    let request =
-        StartBackfill { job: job.name.to_string(), from, until, parallel, inputs: values(inputs) };
+    let request = StartBackfill {
+        job: job.name.to_string(),
+        from,
+        until,
+        parallel,
+        no_cache,
+        inputs: values(inputs),
+    };
     let call = ApiCall::new(Method::POST, ["runs", "backfill"]).query(&write(job));
     let call = call.json(&request)?.hint("orch runs schedules");
     let started: BackfillStatus = context.client.json(call).await?;

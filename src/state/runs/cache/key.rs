@@ -17,6 +17,7 @@ use crate::model::secret::SecretId;
 use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::{CacheKeyPart, StepAction, TaskStep};
 use crate::state::runs::Run;
+use crate::state::runs::resources::resized;
 use crate::state::{State, codec, cost};
 
 /// The work of encoding, searching and hashing a byte.
@@ -67,8 +68,6 @@ fn anonymous(spec: &JobSpec, step: &str) -> Option<JobSpec> {
 /// The environment variables that agents set and that `text` mentions, with what their values
 /// depend on.
 fn mentioned_variables(text: &str, run: &Run, step: &str) -> Vec<(&'static str, String)> {
-    // The version has the time zone.
-    let time = run.trigger.get("at_ms").map(|at| format!("{} {} {at}", run.id.job, run.version));
     let all = [
         ("ORCH_JOB", run.id.job.to_string()),
         ("ORCH_STEP", step.to_owned()),
@@ -77,7 +76,6 @@ fn mentioned_variables(text: &str, run: &Run, step: &str) -> Vec<(&'static str, 
         ("ORCH_INDEX", run.id.number.to_string()),
         ("ORCH_ALLOC_ID", format!("{} {step}", run.id)),
         ("ORCH_VERSION", run.version.to_string()),
-        ("ORCH_TRIGGER_", time.unwrap_or_else(|| format!("{} {}", run.id, run.created_at.0))),
     ];
     all.into_iter().filter(|(name, _)| text.contains(*name)).collect()
 }
@@ -123,6 +121,8 @@ impl State {
         let (filled, paths) = self.in_scope(run, Some((index, cell)), meter, |scope| {
             task.filled(scope).ok().zip(task.filled_artifacts(scope).ok())
         })?;
+        let sized = run.sized_spec(index, run.cell(index, cell)?);
+        let filled = resized(filled, sized.map(|spec| &**spec));
         let spec = if filled.has_templates() {
             Arc::new(self.variables.render(job, &filled, meter).ok()?)
         } else {
@@ -142,7 +142,8 @@ impl State {
         let mentioned = mentioned_variables(&String::from_utf8_lossy(&text), run, &step.name);
         // Cells may differ in nothing but $ORCH_CELL.
         let matrix = (cell, run.steps.get(usize::from(index))?.values(cell));
-        let inputs = (anonymous(&filled, &step.name)?, paths, matrix, mentioned);
+        let time = run.time_variables(&spec, true);
+        let inputs = (anonymous(&filled, &step.name)?, paths, matrix, mentioned, time);
         let parts = [
             (CacheKeyPart::Definition, digest(&(&job.project, definition, identity), meter)?),
             (CacheKeyPart::Inputs, digest(&inputs, meter)?),

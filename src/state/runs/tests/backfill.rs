@@ -127,3 +127,15 @@ fn the_snapshot_of_a_backfill_keeps_its_bytes() {
     snapshot::write(&played.state, &mut bytes).unwrap();
     crate::tests::golden::golden("snapshot-backfill-v1.bin", &bytes);
 }
+
+#[test]
+fn a_start_that_is_retried_later_is_the_same_request() {
+    let fingerprints = [Timestamp(0), NOW].map(|at| {
+        let (inputs, mut trigger, by) = (BTreeMap::new(), BTreeMap::new(), String::new());
+        add_time(&mut trigger, RunTime::utc(at));
+        let start = RunChange::Start { job: "a".parse().unwrap(), inputs, trigger, by };
+        let command = Command::ChangeRuns(Box::new(start));
+        crate::state::Request::idempotent("k".to_owned(), command).unwrap().fingerprint
+    });
+    assert_eq!(fingerprints[0], fingerprints[1]);
+}

@@ -15,7 +15,7 @@ fn started(keys: &str) -> Played {
 }
 
 /// Reports the totals of an attempt; returns the number of events on budgets.
-fn spend(played: &mut Played, id: AllocId, status: AllocStatus, usage: &str) -> usize {
+pub(super) fn spend(played: &mut Played, id: AllocId, status: AllocStatus, usage: &str) -> usize {
     let task = TaskState { usage: parse_usage(usage).0, ..TaskState::default() };
     let reports = vec![AllocReport {
         id,
@@ -175,4 +175,34 @@ fn nothing_is_stored_without_prices_or_in_format_2() {
         played.start("w", &[]).unwrap();
         assert_eq!((played.work(), played.state.budgets.rows().count()), (1, 0));
     }
+}
+
+#[test]
+fn a_step_without_an_estimate_runs_one_attempt_first() {
+    for action in ["run: x", "job: inner"] {
+        let mut played = Played::new("{ job: inner, steps: { a: { run: x } } }");
+        let step = format!("{{ {action}, matrix: {{ i: [0, 1, 2, 3, 4] }} }}");
+        played.submit(&format!("job: w\nbudget: {{ cost: 10 }}\nsteps: {{ a: {step} }}"));
+        played.start("w", &[]).unwrap();
+        let first = played.place();
+        played.apply(BudgetChange::Check.into());
+        assert_eq!((first.len(), played.place().len()), (1, 0), "{action}");
+        spend(&mut played, first[0], AllocStatus::Complete, "cost=3");
+        played.wait(Millis::from_secs(60));
+        played.apply(BudgetChange::Check.into());
+        assert_eq!(played.place().len(), 2, "{action}");
+    }
+}
+
+#[test]
+fn computed_resources_and_services_have_their_price() {
+    let mut played = started(
+        "steps: { a: { run: x, resources: { cpu: '${{ 2 }}' }, \
+         services: { db: { command: x, resources: { cpu: 0.5 } } } } }",
+    );
+    set_price(&mut played, 4);
+    let [a] = played.place_as(["a"]);
+    played.wait(Millis::from_secs(3600));
+    played.succeed(a);
+    assert_eq!(spent(&played, "w.1"), "cost=10");
 }

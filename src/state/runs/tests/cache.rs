@@ -222,3 +222,55 @@ fn a_result_and_its_files_last_as_long_as_a_run_has_them() {
     played.state.runs.remove(&second.id);
     assert!(!played.state.runs.cache().needs_files_of(&first));
 }
+
+#[test]
+fn a_cached_step_gets_the_date_only_if_it_is_in_its_key() {
+    let mut played = Played::new(
+        "job: a\ntrigger: { cron: '0 0 * * *' }\nsteps:\n  plain: { run: x, cache: true }\n  \
+         dated: { run: 'x $ORCH_TRIGGER_DATE', cache: true }",
+    );
+    let job: JobId = "a".parse().unwrap();
+    let workflow = played.state.job(&job).unwrap().spec().workflow.clone().unwrap();
+    for (day, no_cache, attempts) in [(1, false, 2), (2, false, 1), (1, false, 0), (1, true, 2)] {
+        let (day, now) = (format!("2026-06-0{day}"), Timestamp(1_800_000_000_000));
+        let plan = workflow.plan_backfill((day.as_str(), day.as_str()), 1, BTreeMap::new(), now);
+        let mut plan = Box::new(plan.unwrap());
+        plan.no_cache = no_cache;
+        played.change(RunChange::Backfill { job: job.clone(), plan, by: String::new() }).unwrap();
+        played.look_up(0, None);
+        assert_eq!(played.work(), attempts, "{day}");
+    }
+    for alloc in played.state.allocs() {
+        let task = &played.state.spec_of(alloc).unwrap().tasks[0];
+        let has =
+            ["DATE", "TIME"].map(|it| task.environment.contains_key(&format!("ORCH_TRIGGER_{it}")));
+        assert_eq!(has, [task.name.as_str() == "dated", false]);
+    }
+}
+
+#[test]
+fn computed_resources_and_services_are_in_the_key() {
+    let mut played = Played::new(
+        "job: a\ninputs: { cpu: { default: 100m }, db: { default: one } }\nsteps:\n  it:\n    \
+         run: x\n    cache: true\n    resources: { cpu: '${{ inputs.cpu }}' }\n    \
+         services: { db: { command: [x, '${{ inputs.db }}'] } }",
+    );
+    for (name, value, attempts) in
+        [("db", "one", 1), ("cpu", "100m", 0), ("cpu", "200m", 1), ("db", "two", 1)]
+    {
+        played.start("a", &[(name, value.into())]).unwrap();
+        played.look_up(0, None);
+        assert_eq!(played.work(), attempts, "{name}={value}");
+    }
+}
+
+#[test]
+fn a_step_that_can_take_a_result_needs_no_budget() {
+    let step = |cost: u32| format!("{{ run: x, cache: true, estimate: {{ cost: {cost} }} }}");
+    let steps = format!("steps: {{ one: {}, two: {} }}", step(1), step(9));
+    let mut played = Played::new(&format!("job: a\nbudget: {{ cost: 1 }}\n{steps}"));
+    played.start_cached("a");
+    assert_eq!(played.work(), 1);
+    played.look_up(0, None);
+    assert_eq!(played.outcome("a.1"), "succeeded");
+}

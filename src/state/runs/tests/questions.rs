@@ -92,3 +92,14 @@ fn a_cell_is_answered_by_its_label_and_shares_a_network_with_its_services() {
     snapshot::write(&played.state, &mut bytes).unwrap();
     crate::tests::golden::golden("snapshot-step-options-v1.bin", &bytes);
 }
+
+#[test]
+fn a_step_that_its_budget_stops_leaves_no_question_and_no_timer() {
+    let (mut played, alloc) = started("budget: { cost: 1, else: approve }");
+    ask(&mut played, alloc, 1, "size");
+    super::budgets::spend(&mut played, alloc, AllocStatus::Running, "cost=2");
+    played.stop(alloc);
+    played.place_as([]);
+    assert_eq!(refusal(&mut played, "it", "size", "7"), Some(RejectedCode::Conflict));
+    assert_eq!((played.state.runs.next_timer(), played.outcome("a.1").as_str()), (None, "running"));
+}
