@@ -158,20 +158,26 @@ pub(super) async fn check_readers(
     }
     let (caller, key) = (caller.clone(), key.clone());
     let state = context.newest().await?.state;
-    let check = move || {
-        let jobs: Vec<_> = match key.0.project() {
-            Some(project) => state.jobs_of(project).collect(),
-            None => state.jobs().collect(),
-        };
-        let specs = jobs.into_iter().filter(|(_, job)| !job.purged).map(|(_, job)| job.spec());
-        for job in specs.filter(|job| state.reads_variable(job, &key)) {
-            check_powers(&caller, job, state.powers_of_new(job))
-                .and_then(|()| check_secrets_and_identity(&caller, &state, job))
-                .map_err(with_cause(|| format!("variable {} changes what a job runs", key.1)))?;
-        }
-        Ok(())
+    blocking(context, move || check_readers_in(&caller, &state, &key)).await?
+}
+
+/// Like [`check_readers`], in a given state.
+pub(super) fn check_readers_in(
+    caller: &Caller,
+    state: &State,
+    key: &VariableKey,
+) -> Result<(), Problem> {
+    let jobs: Vec<_> = match key.0.project() {
+        Some(project) => state.jobs_of(project).collect(),
+        None => state.jobs().collect(),
     };
-    blocking(context, check).await?
+    let specs = jobs.into_iter().filter(|(_, job)| !job.purged).map(|(_, job)| job.spec());
+    for job in specs.filter(|job| state.reads_variable(job, key)) {
+        check_powers(caller, job, state.powers_of_new(job))
+            .and_then(|()| check_secrets_and_identity(caller, state, job))
+            .map_err(with_cause(|| format!("variable {} changes what a job runs", key.1)))?;
+    }
+    Ok(())
 }
 
 fn check_powers(

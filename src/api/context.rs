@@ -15,7 +15,7 @@ use super::agents::Agents;
 use super::audit;
 use super::error::Problem;
 use super::gauges::GaugeSources;
-use super::guard::{ApiRateLimiter, Caller, RatePermit, https_required};
+use super::guard::{ApiRateLimiter, CALLER_NAME, Caller, RatePermit, https_required};
 use super::live::LiveHub;
 use super::policies;
 use super::program::Upgrades;
@@ -208,6 +208,9 @@ impl Context {
         } else {
             request
         };
+        if !state.sources().is_empty() && request.command.may_cause_drift() {
+            request.by = CALLER_NAME.try_with(String::clone).ok();
+        }
         let span = CommitSpan::start(self, &mut request, state.format());
         drop(state);
         let committed = self.consensus.propose(request).await;

@@ -80,6 +80,7 @@ mod serve;
 mod servers;
 mod snapshot;
 mod socket;
+mod sources;
 mod sse;
 mod submit;
 mod system;
@@ -101,6 +102,7 @@ pub use self::openapi::openapi;
 pub use self::program::Upgrades;
 pub use self::router::router;
 pub use self::serve::serve;
+pub use self::sources::SourceController;
 pub use self::system::with_current_gauges;
 pub use self::zk::zk_settings;
 
@@ -138,6 +140,7 @@ const RESOURCES: &[permissions::Resources] = &[
         time::ROUTES,
         usage::ROUTES,
     ],
+    sources::RESOURCES,
     variables::RESOURCES,
     volumes::RESOURCES,
     zk::RESOURCES,

@@ -10,7 +10,7 @@ use crate::env::work::{Cancellation, Cancelled, Permit, WorkQueue};
 use crate::limits::{
     API_DOWNLOADS_MAX, API_DRY_RUNS_MAX, API_LARGE_BODY_BYTES, API_LISTS_MAX, API_PARSES_MAX,
     API_QUEUE_TIMEOUT_MS, API_READ_TIMEOUT_MS, API_SMALL_BODY_BYTES, API_SMALL_PARSES_MAX,
-    AUDIT_SEARCHES_MAX, QUERIES_MAX, REPORTS_AT_ONCE_MAX,
+    AUDIT_SEARCHES_MAX, QUERIES_MAX, REPORTS_AT_ONCE_MAX, SOURCE_DIFFS_MAX,
 };
 
 /// Timeout of an expensive read, including the time in the queue.
@@ -27,6 +27,10 @@ pub(super) struct WorkQueues {
     /// Plans, policy tests and searches for moves.
     pub(super) dry_runs: WorkQueue,
     pub(super) audit_searches: WorkQueue,
+    /// Reads and checks of commits.
+    pub(super) commits: WorkQueue,
+    /// Diffs of sources, including their fetches.
+    pub(super) source_diffs: WorkQueue,
     /// PromQL queries of clients.
     pub(super) queries: WorkQueue,
     /// orch's own queries of the metrics store.
@@ -42,6 +46,8 @@ impl WorkQueues {
             downloads: queue(API_DOWNLOADS_MAX),
             dry_runs: queue(API_DRY_RUNS_MAX),
             audit_searches: queue(AUDIT_SEARCHES_MAX),
+            commits: queue(SOURCE_DIFFS_MAX),
+            source_diffs: queue(SOURCE_DIFFS_MAX),
             queries: queue(QUERIES_MAX),
             reports: queue(REPORTS_AT_ONCE_MAX),
         }

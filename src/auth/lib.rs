@@ -16,7 +16,7 @@ pub mod client;
 pub mod config;
 pub mod credentials;
 pub mod gate;
-mod webhook_secrets;
+pub mod webhook_secrets;
 pub mod host_certs;
 pub mod identity;
 pub mod join;

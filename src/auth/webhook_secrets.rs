@@ -20,7 +20,12 @@ impl Signer {
     /// Whether a text is the HMAC-SHA256 of a body, in hexadecimal digits, with a sealed secret.
     pub fn verify_hook_signature(&self, sealed: &[u8], body: &[u8], signature: &str) -> bool {
         let Ok(secret) = self.open_sealed(PURPOSE, sealed) else { return false };
-        let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
-        hex::decode(signature).is_ok_and(|bytes| hmac::verify(&key, body, &bytes).is_ok())
+        is_signature(&secret, body, signature)
     }
+}
+
+/// Whether a text is the HMAC-SHA256 of a body, in hexadecimal digits.
+pub fn is_signature(secret: &[u8], body: &[u8], signature: &str) -> bool {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
+    hex::decode(signature).is_ok_and(|bytes| hmac::verify(&key, body, &bytes).is_ok())
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::name::{AllocId, IssuerName, JobId};
 use super::role::Subject;
+use super::source::SourceId;
 use super::time::{Millis, Timestamp};
 
 /// An issuer that the cluster trusts.
@@ -95,6 +96,8 @@ pub enum TokenHolder {
     User(User),
     /// A replica of a job.
     Job(JobId, AllocId),
+    /// A source during a sync; never stored.
+    Source(SourceId),
 }
 
 impl TokenHolder {
@@ -103,6 +106,7 @@ impl TokenHolder {
         match self {
             Self::User(user) => Subject::User(user.issuer.clone(), user.name.clone()),
             Self::Job(job, _) => Subject::Job(job.clone()),
+            Self::Source(source) => Subject::Source(source.clone()),
         }
     }
 
@@ -110,7 +114,7 @@ impl TokenHolder {
     pub fn user(&self) -> Option<&User> {
         match self {
             Self::User(user) => Some(user),
-            Self::Job(..) => None,
+            Self::Job(..) | Self::Source(_) => None,
         }
     }
 }

@@ -55,6 +55,7 @@ pub mod run;
 pub mod schedule;
 pub mod secret;
 pub mod server;
+pub mod source;
 pub mod time;
 pub mod trace;
 pub mod validate;

@@ -125,6 +125,8 @@ names! {
     PolicyName;
     /// The name of a pool of nodes.
     PoolName;
+    /// The name of a source in its project.
+    SourceName;
     /// The name of a role.
     RoleName;
     /// The name of an issuer of identities.
@@ -133,6 +135,13 @@ names! {
 
 impl PolicyName {
     /// A name that sorts before all others.
+    pub fn first() -> Self {
+        Self("0".into())
+    }
+}
+
+impl SourceName {
+    /// The name that sorts before all others.
     pub fn first() -> Self {
         Self("0".into())
     }

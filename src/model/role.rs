@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{Kind, Permission};
 use super::name::{IssuerName, JobId, ProjectName, RoleName, TokenName};
+use super::source::SourceId;
 use super::time::Timestamp;
 use crate::limits::CLAIM_BYTES_MAX;
 
@@ -117,6 +118,8 @@ pub enum Subject {
     Token(TokenName),
     /// The tasks of a job that have its identity.
     Job(JobId),
+    /// A source.
+    Source(SourceId),
 }
 
 impl Subject {
@@ -124,7 +127,7 @@ impl Subject {
     pub fn issuer(&self) -> Option<&IssuerName> {
         match self {
             Self::User(issuer, _) | Self::Group(issuer, _) => Some(issuer),
-            Self::Token(_) | Self::Job(_) => None,
+            Self::Token(_) | Self::Job(_) | Self::Source(_) => None,
         }
     }
 
@@ -142,13 +145,14 @@ impl Subject {
             "group" => named(rest).map(|(issuer, name)| Self::Group(issuer, name)),
             "token" => rest.parse().ok().map(Self::Token),
             "job" => JobId::parse_relative(project, rest).ok().map(Self::Job),
+            "source" => SourceId::parse_relative(project, rest).ok().map(Self::Source),
             _ => None,
         });
         subject.ok_or_else(|| {
             let shown = &text[..text.floor_char_boundary(80)];
             RoleError(format!(
                 "{shown:?} is not a valid subject; use user:ISSUER/NAME, group:ISSUER/NAME, \
-                 token:NAME or job:NAME"
+                 source:NAME, token:NAME or job:NAME"
             ))
         })
     }
@@ -168,6 +172,7 @@ impl fmt::Display for Subject {
             Self::Group(issuer, name) => write!(f, "group:{issuer}/{name}"),
             Self::Token(name) => write!(f, "token:{name}"),
             Self::Job(job) => write!(f, "job:{}/{}", job.project, job.name),
+            Self::Source(source) => write!(f, "source:{source}"),
         }
     }
 }

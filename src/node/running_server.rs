@@ -151,6 +151,7 @@ impl Server {
         let supervisor = handle.supervisor().clone();
         supervisor.spawn(KeyLoader(vault.clone()));
         supervisor.spawn(server::Webhooks(vault.clone()));
+        supervisor.spawn(server::SourceReports(vault.clone()));
         supervisor.spawn(server::pools::PoolController(vault.clone()));
         supervisor.spawn(server::notifications::Notifier(vault.clone()));
         supervisor.spawn(server::notifications::NoLeaderAlarm {
@@ -262,6 +263,7 @@ impl Server {
         context.audit = audit.clone();
         context.security = security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new);
         let context = api::Context::from(context);
+        supervisor.spawn(api::SourceController(context.clone()));
         if let Some(store) = store {
             supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
         }

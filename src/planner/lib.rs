@@ -27,6 +27,7 @@ mod queue;
 mod replicas;
 pub mod scheduler;
 mod service;
+pub mod sources;
 mod replacements;
 mod system;
 mod runs;

@@ -34,6 +34,7 @@ pub mod pools;
 pub mod proxy;
 mod runs;
 pub mod secrets;
+mod sources;
 mod traces;
 
 pub use self::access::admission::AdmissionService;
@@ -53,4 +54,5 @@ pub use self::proxy::service::{ProxyReports, ProxyService};
 pub use self::queries::{MetricsQueryError, MetricsReader};
 pub use self::runs::cache::CacheLookups;
 pub use self::runs::webhooks::Webhooks;
+pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};

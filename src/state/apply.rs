@@ -21,6 +21,7 @@ use crate::match_command;
 use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
 use crate::model::run::RunId;
+use crate::model::source::SourceCommit;
 use crate::model::time::Timestamp;
 use crate::model::trace::SpanContext;
 use crate::model::work::{self, MILLISECOND, WorkMeter};
@@ -123,8 +124,10 @@ impl State {
             change.trace = request.trace.filter(|_| !change.state.is_format_2());
             let reply = change.execute(&request.command);
             if reply.is_ok() {
+                let direct = change.events_so_far();
                 change.follow_up();
                 change.update_plans();
+                change.note_drift(request, direct);
             }
             if let (Some(again), Some(before)) = (change.cells.next_mode(), &before) {
                 (cells, *self) = (again, before.clone());
@@ -236,6 +239,8 @@ pub(super) struct ApplyContext<'s> {
     pub(super) cells: CellCount,
     /// The parent span of the versions, deployments and runs that it creates.
     pub(super) trace: Option<SpanContext>,
+    /// The commit of the versions that it creates.
+    pub(super) commit: Option<Arc<SourceCommit>>,
 }
 
 impl<'s> ApplyContext<'s> {
@@ -255,6 +260,7 @@ impl<'s> ApplyContext<'s> {
             aborts: Vec::new(),
             cells: CellCount::All,
             trace: None,
+            commit: None,
         }
     }
 }

@@ -23,6 +23,7 @@ use super::projects::ProjectChange;
 use super::roles::RoleChange;
 use super::runs::RunChange;
 use super::secrets::SecretChange;
+use super::sources::SourceChange;
 use super::table::Change;
 use super::variables::VariableChange;
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX};
@@ -50,6 +51,9 @@ pub struct Request {
     /// The span of the API request, if its server sends traces; ignored below format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<SpanContext>,
+    /// The caller, if the cluster has sources and the command may cause drift.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
     pub command: Command,
 }
 
@@ -59,7 +63,7 @@ fn is_zero(number: &u64) -> bool {
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { idempotency_key: None, fingerprint: 0, trace: None, command }
+        Self { idempotency_key: None, fingerprint: 0, trace: None, by: None, command }
     }
 }
 
@@ -87,7 +91,7 @@ impl Request {
             _ => codec::to_bytes(&command)?,
         };
         let fingerprint = xxh3_64(&bytes);
-        Ok(Self { idempotency_key: Some(key), fingerprint, trace: None, command })
+        Ok(Self { idempotency_key: Some(key), fingerprint, trace: None, by: None, command })
     }
 }
 
@@ -365,6 +369,8 @@ pub enum Command {
     ChangePools(Box<PoolChange>),
     /// Changes a budget, or counts what running steps have spent.
     ChangeBudgets(Box<BudgetChange>),
+    /// Changes a source, or makes a step of its sync.
+    ChangeSource(Box<SourceChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -388,6 +394,7 @@ macro_rules! match_command {
             $crate::Command::ChangeNotifications($change) => $each,
             $crate::Command::ChangeAlerts($change) => $each,
             $crate::Command::ChangePools($change) => $each,
+            $crate::Command::ChangeSource($change) => $each,
             $($others)*
         }
     };

@@ -17,6 +17,7 @@ use crate::model::node::NodeState;
 use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
 use crate::model::secret::SecretId;
+use crate::model::source::{SourceEvent, SourceId};
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariablePath};
 
@@ -165,6 +166,8 @@ pub enum Event {
     JobScaled { job: JobId, scaling: Arc<ScalingState> },
     /// A pool of nodes has changed, or made a decision.
     PoolChanged { name: String, change: PoolEvent, message: String },
+    /// A source has changed, or has a result.
+    SourceChanged { source: SourceId, change: SourceEvent, message: String },
 }
 
 impl Event {
@@ -185,6 +188,7 @@ impl Event {
             | Self::AlertChanged { .. }
             | Self::PolicyChanged { .. }
             | Self::PoolChanged { .. }
+            | Self::SourceChanged { .. }
             | Self::LayerChanged { .. }
             | Self::SecretChanged { .. }
             | Self::Restored
@@ -440,6 +444,7 @@ macro_rules! row_event {
             | $crate::Event::PolicyChanged { .. }
             | $crate::Event::PoolChanged { .. }
             | $crate::Event::SecretChanged { .. }
+            | $crate::Event::SourceChanged { .. }
     };
 }
 
@@ -474,6 +479,14 @@ impl Event {
                 change: change.as_str(),
                 project: project.as_ref(),
                 name: Some(name.as_str()),
+                version: None,
+                message,
+            },
+            Self::SourceChanged { source, change, message } => RowChange {
+                kind: "source",
+                change: (*change).into(),
+                project: Some(&source.project),
+                name: Some(source.name.as_str()),
                 version: None,
                 message,
             },

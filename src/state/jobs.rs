@@ -30,6 +30,7 @@ use crate::model::marathon::{Declaration, LABEL_ID};
 use crate::model::name::{JobId, NodeName};
 use crate::model::policy::PolicyCheck;
 use crate::model::reason::Reason;
+use crate::model::source::SourceCommit;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::trace::SpanContext;
 use crate::model::work::{self, MILLISECOND};
@@ -110,6 +111,9 @@ pub struct JobVersion {
     /// The span that has caused it; none below format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<SpanContext>,
+    /// The commit, if a source has created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Arc<SourceCommit>>,
 }
 
 /// The outcome of a batch job.
@@ -333,6 +337,7 @@ impl ApplyContext<'_> {
                 runs_as: 1,
                 was_healthy: false,
                 trace: self.trace,
+                commit: self.commit.clone(),
                 spec: spec.clone(),
                 at,
                 change: JobChange::Created,
@@ -479,6 +484,7 @@ impl ApplyContext<'_> {
             runs_as,
             was_healthy: false,
             trace: self.trace,
+            commit: self.commit.clone(),
             spec,
             at,
             change,

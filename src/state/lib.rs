@@ -53,6 +53,7 @@ pub mod pools;
 pub mod runs;
 pub mod secrets;
 pub mod snapshot;
+pub mod sources;
 mod table;
 mod time;
 mod together;
@@ -92,6 +93,7 @@ macro_rules! with_tables {
             alerts: crate::alerts::AlertTable => Alert,
             pools: crate::pools::PoolTable => Pool,
             budgets: crate::budgets::BudgetTable => Budget,
+            sources: crate::sources::SourceTable => Source,
         }
     };
 }

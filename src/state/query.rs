@@ -99,12 +99,13 @@ impl State {
     }
 
     /// Whether anything changed since `earlier` that does not only concern ZooKeeper clients: there
-    /// are new events, an import made progress, a receiver's queue has changed, or the backlog has
-    /// another length.
+    /// are new events, an import made progress, a source or a receiver's queue has changed, or the
+    /// backlog has another length.
     pub fn has_cluster_changes_since(&self, earlier: &Self) -> bool {
         self.next_event != earlier.next_event
             || !self.zk_imports.ptr_eq(&earlier.zk_imports)
             || !self.notifications.queues.ptr_eq(&earlier.notifications.queues)
+            || !self.sources.is_same(&earlier.sources)
             || self.backlog.len() != earlier.backlog.len()
     }
 

@@ -53,6 +53,11 @@ pub enum Reply {
     },
     /// The reply to a request whose rest is in the backlog. Only `State::apply_entry` returns it.
     Unfinished(Box<Reply>),
+    /// Writes of a sync were made.
+    Written {
+        /// How many of the first.
+        count: u32,
+    },
 }
 
 /// A stored reply.

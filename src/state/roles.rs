@@ -43,6 +43,7 @@ impl Change for RoleChange {
     fn format(&self) -> u32 {
         let needs_third = match self {
             Self::Put(role) => role.rules.iter().any(|rule| rule.permission.needs_third_format()),
+            Self::Bind(one) | Self::Unbind(one) => matches!(one.subject, Subject::Source(_)),
             Self::PutIssuer(issuer) => {
                 issuer.provider().is_some_and(|provider| provider.groups_separator.is_some())
             }
@@ -315,6 +316,7 @@ impl Table for Roles {
         self.unbind_all(|binding| {
             binding.project.as_ref() == Some(project)
                 || matches!(&binding.subject, Subject::Job(job) if job.project == *project)
+                || matches!(&binding.subject, Subject::Source(id) if id.project == *project)
         });
     }
 

@@ -10,6 +10,7 @@ use super::autoscale::AutoscaleStatus;
 use super::deployment::DeploymentRow;
 use super::incident::IncidentRow;
 use super::run::{RunRow, ScheduleRow};
+use super::source::{CommitRow, JobSource};
 use super::time::Time;
 
 /// A job in a list.
@@ -69,6 +70,9 @@ pub struct JobStatus {
     /// A one-line summary of its state and the reason.
     #[serde(default)]
     pub sentence: String,
+    /// The source that owns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<JobSource>,
     /// Its latest deployments, newest first.
     #[serde(default)]
     pub deployments: Vec<DeploymentRow>,
@@ -287,6 +291,9 @@ pub struct JobVersionRow {
     /// Whether all its replicas were ready once, so that a rollback may choose it.
     #[serde(default)]
     pub was_healthy: bool,
+    /// The commit, if a source has created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<CommitRow>,
     /// The first version that runs identical replicas, if that is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,

@@ -51,6 +51,7 @@ pub mod run;
 pub mod secret;
 pub mod server;
 pub mod snapshot;
+pub mod source;
 pub mod time;
 pub mod usage;
 pub mod variable;

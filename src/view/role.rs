@@ -33,7 +33,7 @@ pub struct RoleRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindingRow {
-    /// `user:ISSUER/NAME`, `group:ISSUER/NAME`, `token:NAME` or `job:NAME`.
+    /// `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or `job:NAME`.
     pub subject: String,
     /// The only project where it counts; absent: the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]

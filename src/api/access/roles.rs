@@ -144,6 +144,9 @@ pub(crate) async fn bind_role(
     if let Subject::Job(job) = &binding.subject {
         caller.needs(Permission::new(Verb::Write, Kind::Role), Some(&job.project))?;
     }
+    if let Subject::Source(source) = &binding.subject {
+        caller.needs(Permission::new(Verb::Write, Kind::Role), Some(&source.project))?;
+    }
     if let Some(project) = &binding.project {
         check_exists(&context, &caller, project).await?;
     }

@@ -7,6 +7,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
+use crate::model::source::SourceEvent;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
 use crate::state::alerts::AlertEvent;
@@ -111,6 +112,7 @@ fn is_failure(event: &Event) -> bool {
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
         | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
+        | Event::SourceChanged { change: SourceEvent::Failed | SourceEvent::Unreachable, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,
         _ => false,
     }

@@ -260,6 +260,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
     JobStatus {
         row: row_of(now, id, job, &counts),
         sentence: subject.sentence(),
+        source: super::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job),
         spec: writer::redacted(job.spec()),
         purged: job.purged,
@@ -586,6 +587,7 @@ pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
             change: change_name(version.change).to_owned(),
             current: version.version == job.current().version,
             was_healthy: version.was_healthy,
+            commit: version.commit.as_deref().map(Into::into),
             same_as: (version.runs_as != version.version).then_some(version.runs_as),
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),

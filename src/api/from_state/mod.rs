@@ -17,6 +17,7 @@ pub(super) mod node;
 pub(super) mod ownership;
 pub(super) mod project;
 pub(super) mod run;
+pub(super) mod source;
 pub(crate) mod workflow_warnings;
 mod sentence;
 mod unplaced;

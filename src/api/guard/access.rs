@@ -170,8 +170,8 @@ async fn name(
         Some(job(context, request, of).await?.name.to_string())
     } else if route.starts_with("/v1/runs/{id}") {
         segment(request).await?.rsplit_once('.').map(|(job, _)| job.to_owned())
-    } else if route.starts_with("/v1/volumes") {
-        // All jobs of a project share its volumes.
+    } else if route.starts_with("/v1/volumes") || route.starts_with("/v1/sources") {
+        // All jobs of a project share its volumes, and a source can own any.
         None
     } else if route.contains('{') {
         Some(segment(request).await?)

@@ -74,6 +74,12 @@ impl Caller {
         caller
     }
 
+    /// The server acting for a token with only these roles; without a token, nothing is checked.
+    pub(crate) fn internal(token: Option<ApiToken>, granted: Vec<GrantedRole>) -> Self {
+        let identity = token.map(Arc::new).map_or(CallerIdentity::Unchecked, CallerIdentity::Token);
+        Self { granted, ..Self::without_roles(UNSPECIFIED_ADDR, identity) }
+    }
+
     fn without_roles(from: SocketAddr, identity: CallerIdentity) -> Self {
         let name = match &identity {
             CallerIdentity::Unknown(AuthFailure::WrongToken | AuthFailure::Refused(_)) => {

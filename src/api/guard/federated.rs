@@ -33,6 +33,7 @@ pub(crate) fn is_still_trusted(state: &State, holder: &TokenHolder, token: &ApiT
             let issuer = state.roles().issuer(&user.issuer);
             issuer.is_some_and(|issuer| issuer.changed_at == token.created_at)
         }
+        TokenHolder::Source(id) => state.sources().get(id).is_some(),
         TokenHolder::Job(_, alloc) => state.alloc(*alloc).is_some_and(|alloc| !alloc.ended()),
     }
 }

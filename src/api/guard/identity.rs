@@ -32,6 +32,11 @@ const TOKEN_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay of the response to a failed login beyond the limit.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 
+tokio::task_local! {
+    /// The name of the current request's caller.
+    pub(crate) static CALLER_NAME: String;
+}
+
 /// The credential that a request presents.
 enum PresentedCredential {
     /// An identity that needs no check.
@@ -125,8 +130,9 @@ async fn with_caller(
         line.record_token(token, &caller);
     }
     let counted = is_counted.then(|| caller.name().to_owned());
+    let name = caller.name().to_owned();
     request.extensions_mut().insert(caller);
-    COUNTED.scope(counted, next.run(request)).await
+    COUNTED.scope(counted, CALLER_NAME.scope(name, next.run(request))).await
 }
 
 /// The caller, and whether per-caller limits apply to it.

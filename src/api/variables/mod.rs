@@ -41,6 +41,14 @@ fn layer(name: Option<&str>, job: Option<&str>, cluster: bool) -> Result<Layer, 
     }
 }
 
+/// Checks a change against schemas and readers; returns its [`VariableChange::checked`].
+pub(super) fn check_change(
+    state: &crate::state::State,
+    change: VariableChange,
+) -> Result<Option<u64>, Problem> {
+    Ok(SchemaChecks::default().check(state, change)?.checked)
+}
+
 /// Changes a variable, if the caller and all schemas allow it.
 async fn change(
     context: &Context,

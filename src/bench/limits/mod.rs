@@ -11,6 +11,7 @@ mod entries;
 mod jobs;
 mod others;
 mod runs;
+mod sources;
 
 #[cfg(test)]
 mod tests;
@@ -42,7 +43,7 @@ pub struct Options {
 }
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    [jobs::CASES, runs::CASES, configuration::CASES, alerts::CASES, others::CASES]
+    [jobs::CASES, runs::CASES, configuration::CASES, alerts::CASES, sources::CASES, others::CASES]
         .into_iter()
         .flatten()
 }

@@ -57,7 +57,7 @@ struct BindArgs {
     /// viewer, operator, developer, admin, or a custom role
     #[arg(value_name = "ROLE")]
     role: RoleName,
-    /// user:ISSUER/NAME, group:ISSUER/NAME, token:NAME or job:NAME
+    /// user:ISSUER/NAME, group:ISSUER/NAME, source:NAME, token:NAME or job:NAME
     #[arg(value_name = "SUBJECT")]
     subject: String,
     /// The only project where it counts [default: the whole cluster]

@@ -13,6 +13,7 @@ mod git;
 mod jobs;
 mod migration;
 mod servers;
+mod sources;
 
 pub use self::agents::*;
 pub use self::alerts::*;
@@ -20,3 +21,4 @@ pub use self::git::*;
 pub use self::jobs::*;
 pub use self::migration::*;
 pub use self::servers::*;
+pub use self::sources::*;

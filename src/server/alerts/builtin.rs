@@ -109,6 +109,12 @@ pub const RULES: &[BuiltinRule] = {
             Remote(RemoteCheck::Proxies),
             "5% of a job's responses in 5 minutes, and at least 10, are 5xx",
         ),
+        warning(
+            "SourceFailing",
+            300,
+            State(cluster::failing_sources),
+            "a source can't read its repository, apply its commit, or prune",
+        ),
         warning("QuotaReached", 60, State(cluster::reached_quotas), "a project's quota is used up"),
         page(
             "DiskFillingUp",

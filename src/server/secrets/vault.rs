@@ -26,6 +26,7 @@ use crate::rpc::v1::secrets_client::SecretsClient;
 use crate::state::notifications::NotificationChange;
 use crate::state::pools::PoolChange;
 use crate::state::secrets::{Resealed, SecretChange};
+use crate::state::sources::SourceAction;
 use crate::state::{Command, Rejected, RejectedCode};
 
 /// Timeout of an exchange with another server.
@@ -365,6 +366,13 @@ impl Vault {
             let to = RawBytes(keyring.seal(&pool.name.purpose(), &plain)?);
             let command = Command::from(PoolChange::Reseal(pool.name, sealed, to));
             self.consensus.propose(command.into()).await?;
+        }
+        let sources: Vec<_> = view.state.sources().all().collect();
+        for (id, source) in sources {
+            let Some(sealed) = source.hook.clone() else { continue };
+            let Ok(plain) = keyring.open(&id.purpose(), &sealed.0) else { continue };
+            let to = RawBytes(keyring.seal(&id.purpose(), &plain)?);
+            self.consensus.propose(SourceAction::Reseal(sealed, to).on(id).into()).await?;
         }
         Ok((first.unwrap_or_default(), keys.len()))
     }

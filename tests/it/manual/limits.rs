@@ -12,6 +12,7 @@ const SOURCE: &str = concat!(
     include_str!("../../../src/model/limits/agents.rs"),
     include_str!("../../../src/model/limits/git.rs"),
     include_str!("../../../src/model/limits/alerts.rs"),
+    include_str!("../../../src/model/limits/sources.rs"),
     include_str!("../../../src/model/limits/migration.rs"),
 );
 /// Ends the doc comment of a limit that users don't meet.

@@ -26,6 +26,7 @@ const WITHOUT: &[&str] = &[
     "PUT /v1/zk/node",
     // They need a provider, containers, a hook's secret, or a program.
     "POST /v1/hooks/{name}",
+    "POST /v1/source-hooks/{name}",
     "POST /v1/jobs/{name}/adopt",
     "POST /v1/login/device/finish",
     "POST /v1/login/finish",
@@ -65,6 +66,10 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("PUT /v1/secrets/{name}", "pw", json!("hush-1"), "project=default secret=pw version=1"),
         ("PUT /v1/receivers/{name}", "ops", json!({ "destination": { "type": "slack", "url": "https://chat.example/hush-url" }, "matchers": { "team": "none" } }), "receiver=ops"),
         ("PUT /v1/pools/{name}", "spare", json!({ "class": "spare", "max": 1, "webhook": "http://127.0.0.1:1/hush-url" }), "pool=spare"),
+        ("PUT /v1/sources/{name}", "git", json!({ "git": "https://git.invalid/a", "after": "none" }), "source=git"),
+        ("POST /v1/sources/{name}/suspend", "git", json!({ "for": "2h" }), "for=2h"),
+        ("POST /v1/sources/{name}/sync", "git", json!({ "prune": true }), "prune=true"),
+        ("POST /v1/sources/{name}/rollback", "git", json!({ "to": "abcd" }), "to=abcd"),
         ("POST /v1/silences", "", json!({ "alert": "JobDown", "duration": "2h" }), "alert=JobDown duration=2h"),
         ("PUT /v1/variables/{path}", "a/b?job=web", json!("hush-2"), "job=web project=default variable=a/b"),
         ("POST /v1/jobs", "", json!("job: web\nreplicas: 1\ncommand: sleep 9\nlabels: { marathon.id: /web }\n"), "job=web project=default"),

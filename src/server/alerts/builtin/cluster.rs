@@ -61,6 +61,32 @@ pub(super) fn server_down(name: &ServerName) -> Condition {
     )
 }
 
+pub(super) fn failing_sources(input: &RuleInput) -> Vec<Condition> {
+    let mut found = Vec::new();
+    for (id, source) in input.state.sources().all() {
+        if source.is_suspended(input.now) || input.state.inactive_block(&id.project).is_some() {
+            continue;
+        }
+        let what = if source.error.is_some() {
+            "can't read its repository"
+        } else if source.failure.is_some() {
+            "can't apply its commit"
+        } else if source.items.values().any(|item| item.reverted.is_some()) {
+            "has a job that was reverted"
+        } else if source.blocked {
+            "waits for a confirmation to prune"
+        } else {
+            continue;
+        };
+        found.push(Condition::of_project(&id.project).with("source", id.name.as_str()).describe(
+            &format!("source {id} {what}"),
+            "Fix the cause that its status shows",
+            &id.command("status"),
+        ));
+    }
+    found
+}
+
 pub(super) fn reached_quotas(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
     let mut found = Vec::new();

@@ -5,7 +5,9 @@ use super::*;
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
+use crate::model::source::SourceId;
 use crate::state::certificates::CertificateChange;
+use crate::state::sources::{SourceAction, SyncFence, SyncStep};
 use crate::state::znodes::ZkImportStep;
 
 #[test]
@@ -28,6 +30,23 @@ fn a_node_is_lost_unless_it_left_or_was_drained() {
     }
     assert!(s.fires("NodeLost").annotations["summary"].contains("probation"));
     s.wait(DAY);
+    s.all_quiet();
+}
+
+#[test]
+fn a_source_fails_until_it_is_suspended() {
+    let (mut s, id) =
+        (Scenario::new(&[]), SourceId::parse_relative(&web().project, "git").unwrap());
+    s.apply(SourceAction::Put(Arc::default()).on(&id));
+    s.all_quiet();
+    let fence = SyncFence { term: 1, epoch: s.state.stamp().index };
+    let step = SyncStep::Observe { head: None, error: Some("timed out".into()) };
+    s.apply(SourceAction::Step(fence, step).on(&id));
+    assert_eq!(
+        s.fires("SourceFailing").annotations["command"],
+        "orch source status git -p default"
+    );
+    s.apply(SourceAction::Suspend { by: "ann".into(), duration: None }.on(&id));
     s.all_quiet();
 }
 

@@ -1,0 +1,178 @@
+//! Converts sources to the API's JSON types, and says what each waits for.
+
+use crate::model::name::JobId;
+use crate::model::role::Subject;
+use crate::model::source::{ItemKey, OwnedItem, SourceId, SourceSpec, SyncRecord, short_commit};
+use crate::model::time::Timestamp;
+use crate::planner::sources::{health, job_health};
+use crate::state::State;
+use crate::state::sources::Source;
+use crate::view::source::{JobSource, PutSource, SourceItemRow, SourceRow, SourceStatus, SyncRow};
+use crate::view::time::Time;
+
+/// Its state, and the reason.
+fn condition(
+    state: &State,
+    now: Timestamp,
+    id: &SourceId,
+    source: &Source,
+) -> (&'static str, String) {
+    let (sync, target) = (id.command("sync"), short_commit(source.target().unwrap_or_default()));
+    let syncing = ("syncing", format!("applying commit {target}"));
+    let suspension = source.suspension.as_ref().filter(|_| source.is_suspended(now));
+    let problem = source.failure.as_ref().and_then(|failure| failure.problems.first());
+    let reverted = source.items.iter().find(|(_, item)| item.reverted.is_some());
+    let drift = source.items.iter().find_map(|(key, item)| Some((key, &item.drift.as_ref()?.0)));
+    let is_behind = source.target() != source.synced();
+    if source.awaits_poll {
+        ("pending", "waiting for the repository".to_owned())
+    } else if source.request.is_some() || source.running().is_some() {
+        syncing
+    } else if let Some(one) = suspension {
+        let until = one.until.map(|until| format!(" until {}", Time(until))).unwrap_or_default();
+        let resume = id.command("resume");
+        ("suspended", format!("suspended by {}{until}; continue with: {resume}", one.by))
+    } else if let Some(block) = state.inactive_block(&id.project) {
+        ("suspended", block.to_string())
+    } else if let Some(error) = &source.error {
+        ("unreachable", error.clone())
+    } else if let Some(problem) = problem {
+        ("failed", format!("commit {target}: {problem}"))
+    } else if let (None, Some(after)) = (source.target(), &source.spec.after) {
+        let soak = source.spec.soak;
+        ("out_of_sync", format!("waiting for a commit that {after} has run healthy for {soak}"))
+    } else if is_behind && source.spec.manual {
+        ("out_of_sync", format!("commit {target} is not applied; apply it with: {sync}"))
+    } else if is_behind {
+        syncing
+    } else if let Some((key, _)) = reverted {
+        ("reverted", format!("{key} was reverted; push a fix, or try again with: {sync}"))
+    } else if source.blocked {
+        ("blocked", format!("more than a third would be pruned; confirm with: {sync} --prune"))
+    } else if let Some((key, by)) = drift {
+        ("drifted", format!("{key} was changed by {by}; see: {}", id.command("diff")))
+    } else if source.hold.is_some() {
+        ("held", format!("rolled back to commit {target} until a newer one arrives"))
+    } else {
+        ("synced", format!("commit {target} is applied"))
+    }
+}
+
+pub(crate) fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> SourceRow {
+    let (word, message) = condition(state, now, id, source);
+    let health = source.current.as_ref().map(|_| health(state, id, source, now).as_str());
+    let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
+    SourceRow {
+        project: id.project.to_string(),
+        name: id.name.to_string(),
+        git: source.spec.url.clone(),
+        r#ref: source.spec.reference.clone(),
+        path: source.spec.path.clone(),
+        state: word.to_owned(),
+        message,
+        in_sync: source.complete
+            && source.target() == source.synced()
+            && !source.blocked
+            && source.items.values().all(|item| item.drift.is_none() && item.reverted.is_none()),
+        health: health.unwrap_or("unknown").to_owned(),
+        commit: source.applied.last().map(|last| (&*last.commit).into()),
+        target: source.target().map(str::to_owned),
+        jobs: owned.filter(|(key, _)| matches!(key, ItemKey::Job(_))).count() as u32,
+        synced_at: source.history.last().map(|last| Time(last.at)),
+        last_sync: source.last_sync(),
+        requested: source.request.is_some(),
+        declined: source.declined.clone(),
+    }
+}
+
+fn settings(spec: &SourceSpec) -> PutSource {
+    PutSource {
+        git: spec.url.clone(),
+        r#ref: Some(spec.reference.clone()),
+        path: Some(spec.path.clone()),
+        every: Some(spec.every.to_string()),
+        prune: spec.prune,
+        manual: spec.manual,
+        credentials: spec.credentials.as_ref().map(ToString::to_string),
+        ca: spec.ca.clone(),
+        signed_by: spec.signed_by.clone(),
+        after: spec.after.as_ref().map(ToString::to_string),
+        soak: spec.after.as_ref().map(|_| spec.soak.to_string()),
+        notify: spec.notify.as_ref().map(ToString::to_string),
+        local: spec.local,
+    }
+}
+
+fn sync_row(record: &SyncRecord) -> SyncRow {
+    SyncRow {
+        number: record.number,
+        commit: (&*record.commit).into(),
+        cause: <&str>::from(record.cause).to_owned(),
+        by: record.by.clone(),
+        state: <&str>::from(record.state).to_owned(),
+        at: Time(record.at),
+        changed: record.changed,
+        changes: record.changes.clone(),
+        problems: record.problems.iter().map(Into::into).collect(),
+        warnings: record.warnings.clone(),
+    }
+}
+
+pub(crate) fn status(
+    state: &State,
+    now: Timestamp,
+    id: &SourceId,
+    source: &Source,
+) -> SourceStatus {
+    let item_row = |(key, item): (&ItemKey, &OwnedItem)| {
+        let word = match item {
+            OwnedItem { orphaned: true, .. } => "orphaned",
+            OwnedItem { reverted: Some(_), .. } => "reverted",
+            OwnedItem { drift: Some(_), .. } => "drifted",
+            _ => "synced",
+        };
+        let health =
+            if let ItemKey::Job(name) = key { job_health(state, &id.job(name), now) } else { None };
+        SourceItemRow {
+            kind: key.kind().to_owned(),
+            name: key.name(),
+            state: word.to_owned(),
+            health: health.map(|health| health.as_str().to_owned()),
+            changed_by: item.drift.as_ref().map(|(by, _)| by.clone()),
+            changed_at: item.drift.as_ref().map(|(_, at)| Time(*at)),
+        }
+    };
+    let roles = state.roles().of_subject(&Subject::Source(id.clone()));
+    let suspension = source.suspension.as_ref().filter(|_| source.is_suspended(now));
+    SourceStatus {
+        row: row(state, now, id, source),
+        settings: settings(&source.spec),
+        put_by: source.spec.put_by.clone(),
+        roles: roles.iter().map(|role| role.binding.role.to_string()).collect(),
+        hook: source.hook.is_some(),
+        suspended: suspension.is_some(),
+        suspended_until: suspension.and_then(|one| one.until).map(Time),
+        healthy_since: source.applied.last().and_then(|last| last.healthy_since).map(Time),
+        notify_error: source.report_error.clone(),
+        problems: source.failure.iter().flat_map(|one| &one.problems).map(Into::into).collect(),
+        items: source.items.iter().map(item_row).collect(),
+        history: source.history.iter().rev().map(|record| sync_row(record)).collect(),
+    }
+}
+
+/// The source that owns a job.
+pub(super) fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSource> {
+    let owner = state.sources().owner(&job.project, &ItemKey::Job(job.name.clone()));
+    let (id, item) = owner.filter(|(_, item)| !item.orphaned)?;
+    let undoes_changes = state.sources().get(id)?.is_automatic(now) && item.reverted.is_none();
+    let effect = if undoes_changes {
+        let suspend = id.command("suspend");
+        format!(
+            "which undoes changes by hand; change the repository, or first: {suspend} --for 30m"
+        )
+    } else {
+        "whose next sync undoes changes by hand".to_owned()
+    };
+    let warning = format!("job {job} belongs to source {}, {effect}", id.name);
+    Some(JobSource { name: id.name.to_string(), undoes_changes, warning })
+}

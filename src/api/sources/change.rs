@@ -1,0 +1,207 @@
+//! Puts, controls and removes sources. No request waits for a sync.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+
+use super::repository::Repository;
+use super::settings::{self, commit_prefix, duration};
+use super::{find, identity, source_id};
+use crate::audit::describe;
+use crate::audit::details::{AuditDetails, flag, with};
+use crate::context::Context;
+use crate::error::Problem;
+use crate::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam};
+use crate::from_state::source::row;
+use crate::guard::Caller;
+use crate::model::access::{Kind, Permission, Role, Verb};
+use crate::model::name::SourceName;
+use crate::model::source::{SourceId, SyncRequest};
+use crate::permissions::{Route, route};
+use crate::projects::change::check_exists;
+use crate::state::sources::{SourceAction, SourceChange};
+use crate::view::query::{ProjectWrite, WriteHeaders};
+use crate::view::source::{PutSource, RollbackSource, SourceRow, SuspendSource, SyncSource};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(put_source, Write, Job, Project),
+    route!(remove_source, Write, Job, Project),
+    route!(sync_source, Control, Job, Project),
+    route!(rollback_source, Control, Job, Project),
+    route!(suspend_source, Control, Job, Project),
+    route!(resume_source, Control, Job, Project),
+];
+
+async fn change(
+    context: &Context,
+    key: Option<String>,
+    id: &SourceId,
+    action: SourceAction,
+) -> Result<Json<SourceRow>, Problem> {
+    context.propose(key, action.on(id)).await?;
+    let state = context.newest().await?.state;
+    let source = find(&state, id)?;
+    Ok(Json(row(&state, context.consensus.state_time(), id, &source)))
+}
+
+/// Creates a source, or replaces its settings. It never has more permissions than this caller.
+#[utoipa::path(
+    put, path = "/v1/sources/{name}", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
+    request_body = PutSource,
+    responses((status = 200, body = SourceRow)),
+)]
+pub(super) async fn put_source(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(put): JsonBody<PutSource>,
+) -> Result<Json<SourceRow>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    describe(json!({ "project": id.project, "source": id.name }));
+    check_exists(&context, &caller, &id.project).await?;
+    let state = context.newest().await?.state;
+    let spec = Arc::new(settings::parse(&state, &caller, &id, put)?);
+    Repository::new(&context, &id).remote(&state, &spec).await.map_err(Problem::invalid)?;
+    change(&context, key, &id, SourceAction::Put(spec)).await
+}
+
+/// Removes a source with its bindings. What it has applied stays.
+#[utoipa::path(
+    delete, path = "/v1/sources/{name}", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
+    responses((status = 204)),
+)]
+pub(super) async fn remove_source(
+    State(context): State<Context>,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    context.propose(key, SourceAction::Remove.on(&id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Asks for a sync of the newest commit, also of reverted jobs. With `prune`, it needs write:job.
+#[utoipa::path(
+    post, path = "/v1/sources/{name}/sync", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
+    request_body(content = SyncSource, description = "Optional"),
+    responses((status = 200, body = SourceRow)),
+)]
+pub(super) async fn sync_source(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+    OptionalJsonBody(body): OptionalJsonBody<SyncSource>,
+) -> Result<Json<SourceRow>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    if body.prune {
+        caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&id.project))?;
+    }
+    let commit = commit_prefix("commit", body.commit)?;
+    let request = SyncRequest { by: caller.name().to_owned(), commit, prune: body.prune };
+    change(&context, key, &id, SourceAction::Request(request)).await
+}
+
+/// Applies an earlier commit, and holds it until a newer one arrives. It also needs the permissions
+/// that the source has beyond the role `developer`.
+#[utoipa::path(
+    post, path = "/v1/sources/{name}/rollback", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
+    request_body(content = RollbackSource, description = "Optional"),
+    responses((status = 200, body = SourceRow)),
+)]
+pub(super) async fn rollback_source(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+    OptionalJsonBody(body): OptionalJsonBody<RollbackSource>,
+) -> Result<Json<SourceRow>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    let state = context.newest().await?.state;
+    if let Some(source) = state.sources().get(&id) {
+        let mut rules = Vec::from_iter(identity::rules(&state, &id, &source.spec));
+        rules.retain(|rule| !Role::Developer.allows(rule.permission));
+        let what = format!("an earlier commit may use all permissions of source {id}");
+        caller.needs_rules(&rules, Some(&id.project), &what)?;
+    }
+    let (by, to) = (caller.name().to_owned(), commit_prefix("to", body.to)?);
+    change(&context, key, &id, SourceAction::Rollback { by, to }).await
+}
+
+/// Ends a running sync; until the source is resumed, it only syncs on request.
+#[utoipa::path(
+    post, path = "/v1/sources/{name}/suspend", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
+    request_body(content = SuspendSource, description = "Optional"),
+    responses((status = 200, body = SourceRow)),
+)]
+pub(super) async fn suspend_source(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+    OptionalJsonBody(body): OptionalJsonBody<SuspendSource>,
+) -> Result<Json<SourceRow>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    let duration = body.r#for.map(|text| duration("for", &text, 1)).transpose()?;
+    change(&context, key, &id, SourceAction::Suspend { by: caller.name().to_owned(), duration })
+        .await
+}
+
+/// Ends a suspension.
+#[utoipa::path(
+    post, path = "/v1/sources/{name}/resume", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
+    responses((status = 200, body = SourceRow)),
+)]
+pub(super) async fn resume_source(
+    State(context): State<Context>,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectWrite>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<Json<SourceRow>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    change(&context, key, &id, SourceAction::Resume).await
+}
+
+impl AuditDetails for SourceChange {
+    fn audit_details(&self) -> Value {
+        let more = match &self.action {
+            SourceAction::Put(spec) => json!({
+                "git": spec.url, "ref": spec.reference, "path": spec.path,
+                "prune": flag(spec.prune), "manual": flag(spec.manual), "local": flag(spec.local),
+                "credentials": spec.credentials, "notify": spec.notify,
+                "signed": spec.signed_by.is_some(),
+                "after": spec.after.as_ref().map(ToString::to_string),
+            }),
+            SourceAction::Suspend { duration, .. } => {
+                json!({ "for": duration.map(|time| time.to_string()) })
+            }
+            SourceAction::Request(request) => {
+                json!({ "commit": request.commit, "prune": flag(request.prune) })
+            }
+            SourceAction::Rollback { to, .. } => json!({ "to": to }),
+            SourceAction::Remove
+            | SourceAction::Resume
+            | SourceAction::Hook(_)
+            | SourceAction::Reseal(..)
+            | SourceAction::Poll
+            | SourceAction::Reported(..)
+            | SourceAction::Step(..) => Value::Null,
+        };
+        with(json!({ "project": self.id.project, "source": self.id.name }), more)
+    }
+}

@@ -1,0 +1,297 @@
+//! Tries a whole commit on a copy of the state, with the source's permissions.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::identity::{self, WRITE_POLICY};
+use super::repository::CommitContents;
+use crate::admission::{allow_existing, check_jobs, check_readers_in};
+use crate::context::Context;
+use crate::env::work::Cancellation;
+use crate::error::{Problem, UNCHECKED};
+use crate::from_state::{diff, job};
+use crate::guard::Caller;
+use crate::jobfile::writer;
+use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::policy::ScanVerdict;
+use crate::model::source::{ItemKey, SourceId, SyncProblem};
+use crate::model::time::Timestamp;
+use crate::planner::sources::changes;
+use crate::secrets::check_password_files;
+use crate::state::policies::PolicyChange;
+use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
+use crate::state::{Command, Stamp, State};
+use crate::variables::check_change;
+use crate::view::policy::PolicyRow;
+use crate::view::source::SourceDiffRow;
+use crate::work_queues;
+
+/// A refused write is tried again after the others, which may free its route or its quota.
+const ROUNDS: usize = 3;
+
+/// What a sync would do.
+#[derive(Debug, Default)]
+pub(super) struct SyncPlan {
+    /// In an order in which all were accepted.
+    pub(super) writes: Vec<ItemWrite>,
+    pub(super) rows: Vec<SourceDiffRow>,
+    pub(super) blocked: bool,
+    pub(super) problems: Vec<SyncProblem>,
+    pub(super) warnings: Vec<String>,
+    /// The jobs for which it has assumed that scanners allow them.
+    pub(super) unscanned: Vec<Arc<JobSpec>>,
+}
+
+/// Plans a commit. The rows have the changed fields that `reader` may see.
+pub(super) async fn plan(
+    context: &Context,
+    state: &Arc<State>,
+    (id, source): (&SourceId, &Arc<Source>),
+    contents: &Arc<CommitContents>,
+    reader: Option<Caller>,
+) -> Result<SyncPlan, Problem> {
+    let caller = match &context.security {
+        Some(_) => identity::caller(state, id, &source.spec)?,
+        None => Caller::internal(None, Vec::new()),
+    };
+    let trial = CommitTrial {
+        state: (**state).clone(),
+        now: context.consensus.state_time(),
+        id: id.clone(),
+        source: source.clone(),
+        caller,
+        reader,
+        plan: SyncPlan::default(),
+    };
+    let (timeout, tried) = (("the check of the commit", "divide the source"), contents.clone());
+    let mut plan = work_queues::read(&context.work.commits, timeout, move |cancellation| {
+        trial.run(&tried, cancellation)
+    })
+    .await?;
+    for write in &plan.writes {
+        if let WriteAction::Put(ItemContent::Job(spec)) = &write.action
+            && let Err(problem) =
+                check_password_files(context, state, std::slice::from_ref(&**spec)).await
+        {
+            plan.problems.push(contents.problem(&write.key, problem.detail));
+        }
+    }
+    Ok(plan)
+}
+
+struct CommitTrial {
+    state: State,
+    now: Timestamp,
+    id: SourceId,
+    source: Arc<Source>,
+    caller: Caller,
+    reader: Option<Caller>,
+    plan: SyncPlan,
+}
+
+impl CommitTrial {
+    fn run(
+        mut self,
+        contents: &CommitContents,
+        cancellation: &Cancellation,
+    ) -> Result<SyncPlan, Problem> {
+        if !contents.problems.is_empty() {
+            return Ok(SyncPlan { problems: contents.problems.clone(), ..self.plan });
+        }
+        let before = self.state.clone();
+        let planned =
+            changes(&before, &self.id, &self.source, &contents.commit.id, &contents.wanted);
+        let mut pending = planned.writes;
+        let added = pending.iter().filter(|write| !self.source.items.contains_key(&write.key));
+        let pruned = pending.iter().filter(|write| write.action == WriteAction::Prune);
+        if self.source.items.len() + added.count() > SOURCE_OWNED_MAX + pruned.count() {
+            return Err(Problem::too_large(format!(
+                "source {} would own more than {SOURCE_OWNED_MAX} things; divide or prune it",
+                self.id
+            )));
+        }
+        (self.plan.blocked, self.plan.warnings) = (planned.blocked, contents.warnings.clone());
+        for _ in 0..ROUNDS {
+            self.plan.problems.clear();
+            for mut write in std::mem::take(&mut pending) {
+                cancellation.check()?;
+                let Err(Problem { code, mut detail, .. }) = self.try_write(&mut write) else {
+                    self.plan.writes.push(write);
+                    continue;
+                };
+                if code == "forbidden" {
+                    let by = &self.source.spec.put_by;
+                    detail.push_str(&format!("; it gets no more than {by}, who has put it"));
+                }
+                self.plan.problems.push(contents.problem(&write.key, detail));
+                pending.push(write);
+            }
+        }
+        if self.plan.blocked && !pending.is_empty() {
+            let sync = self.id.command("sync");
+            let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
+            self.plan.problems.push(note.into());
+        }
+        let rows = self.plan.writes.iter().filter_map(|write| self.row(&before, contents, write));
+        Ok(SyncPlan { rows: rows.collect(), ..self.plan })
+    }
+
+    fn apply(&mut self, command: Command) -> Result<(), Problem> {
+        let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
+        self.state.apply_to_completion(stamp, &command.into()).reply?;
+        Ok(())
+    }
+
+    fn try_write(&mut self, write: &mut ItemWrite) -> Result<(), Problem> {
+        self.state.check_item_owner(&self.id, write)?;
+        if write.action == WriteAction::Orphan {
+            return Ok(());
+        }
+        let (kind, name) = subject(&write.key);
+        let (permission, project) = (Permission::new(Verb::Write, kind), Some(&self.id.project));
+        self.caller.needs_on(permission, project.filter(|_| permission != WRITE_POLICY), name)?;
+        if kind == Kind::Alert {
+            self.caller.needs(Permission::new(Verb::Read, Kind::Metrics), project)?;
+        }
+        if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
+            write.action = self.try_job((**spec).clone())?;
+            return Ok(());
+        }
+        let Some(mut command) = write.command(&self.state, &self.id) else { return Ok(()) };
+        if let Command::ChangeVariable(change) = &mut command {
+            check_readers_in(&self.caller, &self.state, &change.key)?;
+            change.checked = check_change(&self.state, (**change).clone())?;
+        }
+        self.apply(command)
+    }
+
+    fn try_job(&mut self, mut spec: JobSpec) -> Result<WriteAction, Problem> {
+        check_jobs(&self.caller, &self.state, Verb::Write, std::slice::from_ref(&spec))?;
+        allow_existing(&self.caller, &self.state, &mut spec);
+        self.state.secrets().check(&spec)?;
+        let (id, spec) = (spec.id(), Arc::new(spec));
+        let has_ended = matches!(spec.kind, JobKind::Batch { .. })
+            && self.state.job(&id).is_some_and(|job| job.outcome.is_some());
+        let before = has_ended.then(|| self.state.clone());
+        let submit = Command::SubmitJob { spec: spec.clone(), if_version: None };
+        match self.apply(submit.clone()) {
+            Err(problem) if problem.code == UNCHECKED => {
+                for scan in self.state.scans_for(&spec) {
+                    let allowed = ScanVerdict {
+                        allowed: true,
+                        digest: None,
+                        message: String::new(),
+                        at: self.now,
+                    };
+                    for change in
+                        [PolicyChange::Ask(vec![scan.clone()]), PolicyChange::Judge(scan, allowed)]
+                    {
+                        self.apply(Command::ChangeRules(Box::new(change)))?;
+                    }
+                }
+                self.plan.unscanned.push(spec.clone());
+                self.apply(submit)?;
+            }
+            applied => applied?,
+        }
+        let stored = |state: &State| state.job(&id).map(|job| job.spec().clone());
+        if let Some(before) = before.filter(|before| stored(before) == stored(&self.state)) {
+            self.state = before;
+            return Ok(WriteAction::Claim);
+        }
+        if self.plan.warnings.len() < SYNC_DETAILS_KEPT {
+            let found = job::warnings(&self.state, &spec).into_iter();
+            self.plan.warnings.extend(found.map(|warning| format!("job {id}: {warning}")));
+        }
+        Ok(WriteAction::Put(ItemContent::Job(spec)))
+    }
+
+    /// None if the write changes nothing that a user sees.
+    fn row(
+        &self,
+        before: &State,
+        contents: &CommitContents,
+        write: &ItemWrite,
+    ) -> Option<SourceDiffRow> {
+        let (id, key) = (&self.id, &write.key);
+        let (live, new) = (before.item_content(id, key), self.state.item_content(id, key));
+        let job = if let ItemKey::Job(name) = key { before.job(&id.job(name)) } else { None };
+        let old = live.clone().or_else(|| job.map(|job| ItemContent::Job(job.spec().clone())));
+        let owned = self.source.items.get(key);
+        let action = match &write.action {
+            WriteAction::Orphan => "orphan",
+            _ if live == new => owned.is_none().then_some("adopt")?,
+            WriteAction::Prune => "prune",
+            _ if old.is_none() => "create",
+            _ if live.is_none() => "start",
+            _ => "update",
+        };
+        let (kind, name) = subject(key);
+        let may_read = |reader: &Caller| {
+            reader.may_on(Permission::new(Verb::Read, kind), Some(&id.project), name)
+        };
+        let new = new.filter(|_| self.reader.as_ref().is_some_and(may_read));
+        let compare = |new| diff::changes(&old.map_or(json!({}), fields), &fields(new));
+        Some(SourceDiffRow {
+            kind: key.kind().to_owned(),
+            name: key.name(),
+            action: action.to_owned(),
+            file: contents.positions.get(key).map(|(file, _)| file.clone()).unwrap_or_default(),
+            changed_by: owned.and_then(|item| item.drift.clone()).map(|(by, _)| by),
+            changes: new.map(compare).unwrap_or_default(),
+        })
+    }
+}
+
+/// What permissions call it.
+fn subject(key: &ItemKey) -> (Kind, Option<&str>) {
+    match key {
+        ItemKey::Policy(_) => (Kind::Policy, None),
+        ItemKey::Variable(_, path) => (Kind::Variable, Some(path.as_str())),
+        ItemKey::Rules(_) => (Kind::Alert, None),
+        ItemKey::Job(name) => (Kind::Job, Some(name.as_str())),
+    }
+}
+
+fn fields(content: ItemContent) -> Value {
+    match content {
+        ItemContent::Job(spec) => writer::with_secrets(&spec),
+        ItemContent::Policy(policy) => json!(PolicyRow::from(&*policy)),
+        ItemContent::Rules(file) => json!({ "groups": file.groups }),
+        ItemContent::Variable { value, json, locked, .. } => {
+            json!({ "value": String::from_utf8_lossy(&value.0), "json": json, "locked": locked })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobfile::{Format, read};
+    use crate::state::format::THIRD;
+
+    #[test]
+    fn a_refused_job_has_its_file_and_line() {
+        let mut trial = CommitTrial {
+            state: State::default(),
+            now: Timestamp(1),
+            id: SourceId::parse_relative(&Default::default(), "git").unwrap(),
+            source: Arc::default(),
+            caller: Caller::internal(None, Vec::new()),
+            reader: None,
+            plan: SyncPlan::default(),
+        };
+        trial.apply(Command::RaiseFormat { format: THIRD }).unwrap();
+        let mut contents = CommitContents::default();
+        for (line, text) in [(1, "job: a\nimage: x"), (4, "job: b\nimage: x\nproject: other")] {
+            let spec = read(text, Format::Yaml).unwrap().remove(0);
+            contents.add(ItemContent::Job(spec.into()), "jobs.yaml".into(), line);
+        }
+        let plan = trial.run(&contents, &Cancellation::default()).unwrap();
+        assert_eq!((plan.rows[0].action.as_str(), plan.problems.len()), ("create", 1));
+        assert!(plan.problems[0].to_string().starts_with("jobs.yaml:4: job b is outside"));
+    }
+}

@@ -1,0 +1,101 @@
+//! Lists sources, and shows their status and diff.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+
+use super::repository::Repository;
+use super::sync::bounded;
+use super::{check, find, source_id};
+use crate::context::{Context, Indexed, blocking};
+use crate::error::Problem;
+use crate::extract::{Params, PathParam};
+use crate::from_state::source::{row, status};
+use crate::guard::{Caller, ProjectScope};
+use crate::model::name::SourceName;
+use crate::permissions::{Route, route};
+use crate::view::Page;
+use crate::view::query::ProjectRead;
+use crate::view::source::{SourceDiff, SourceRow, SourceStatus};
+use crate::work_queues::{READ_TIMEOUT, timed_out};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_sources, Read, Job, List),
+    route!(read_source, Read, Job, Project),
+    route!(diff_source, Read, Job, Project).audited(),
+];
+
+/// Sources, by project and name.
+#[utoipa::path(
+    get, path = "/v1/sources", tag = "sources", params(ProjectRead),
+    responses((status = 200, body = Page<SourceRow>)),
+)]
+pub(super) async fn list_sources(
+    State(context): State<Context>,
+    Params(query): Params<ProjectRead>,
+    listed: ProjectScope,
+) -> Result<Indexed<Page<SourceRow>>, Problem> {
+    let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
+    blocking(&context, move || {
+        let shown = view.state.sources().all().filter(|(id, _)| listed.includes(&id.project));
+        let items = shown.map(|(id, source)| row(&view.state, now, id, source)).collect();
+        Indexed(view.applied_index, Page { items, next_cursor: None })
+    })
+    .await
+}
+
+/// A source with what it owns, and its history.
+#[utoipa::path(
+    get, path = "/v1/sources/{name}", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectRead),
+    responses((status = 200, body = SourceStatus)),
+)]
+pub(super) async fn read_source(
+    State(context): State<Context>,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectRead>,
+) -> Result<Indexed<SourceStatus>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
+    let source = find(&view.state, &id)?;
+    blocking(&context, move || Indexed(view.applied_index, status(&view.state, now, &id, &source)))
+        .await
+}
+
+/// Fetches the newest commit, and returns what a requested sync would change.
+#[utoipa::path(
+    get, path = "/v1/sources/{name}/diff", tag = "sources",
+    params(("name" = String, Path, description = "The source's name"), ProjectRead),
+    responses((status = 200, body = SourceDiff)),
+)]
+pub(super) async fn diff_source(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<SourceName>,
+    Params(query): Params<ProjectRead>,
+) -> Result<Indexed<SourceDiff>, Problem> {
+    let id = source_id(query.project.as_deref(), name)?;
+    let view = context.view(query.consistency).await?;
+    let mut source = find(&view.state, &id)?;
+    Arc::make_mut(&mut source).request = Some(Default::default());
+    let load = async {
+        let _permit = context.work.source_diffs.enter().await;
+        let mut repository = Repository::new(&context, &id);
+        let head = repository.head(&view.state, &source).await?;
+        let head = head.ok_or_else(|| format!("source {id} has no commit to apply yet"))?;
+        repository.load(&view.state, &source.spec, &head).await
+    };
+    let loaded = tokio::time::timeout(READ_TIMEOUT, load).await;
+    let contents = loaded
+        .map_err(|_| timed_out("the fetch", "check the Git server"))?
+        .map_err(Problem::conflict)?;
+    let plan = check::plan(&context, &view.state, (&id, &source), &contents, Some(caller)).await?;
+    let diff = SourceDiff {
+        commit: (&*contents.commit).into(),
+        items: plan.rows,
+        blocked: plan.blocked,
+        problems: plan.problems.into_iter().map(|one| (&bounded(one)).into()).collect(),
+        warnings: plan.warnings,
+    };
+    Ok(Indexed(view.applied_index, diff))
+}

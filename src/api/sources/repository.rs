@@ -1,0 +1,180 @@
+//! A source's access to its repository: the newest commit, and the definitions in a commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use orch_git::{AllowedSigners, Checkout, Credentials, ObjectId, Remote};
+
+use super::{files, one_line};
+use crate::context::Context;
+use crate::env::egress::Loopback;
+use crate::jobfile::source::VariableDefinition;
+use crate::limits::{MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
+use crate::model::certificate::RawBytes;
+use crate::model::secret::{SecretId, SecretVersion};
+use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem};
+use crate::planner::sources::soaked_commit;
+use crate::state::State;
+use crate::state::sources::{ItemContent, ItemWrite, Source};
+
+/// What a commit defines below a source's path.
+#[derive(Debug, Default)]
+pub(super) struct CommitContents {
+    pub(super) commit: Arc<SourceCommit>,
+    pub(super) wanted: Vec<ItemWrite>,
+    /// The file and line of each definition.
+    pub(super) positions: BTreeMap<ItemKey, (String, u32)>,
+    /// With any, nothing of the commit is applied.
+    pub(super) problems: Vec<SyncProblem>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl CommitContents {
+    pub(super) fn add(&mut self, content: ItemContent, file: String, line: u32) {
+        self.positions.insert(content.key(), (file, line));
+        self.wanted.push(ItemWrite::put(content));
+    }
+
+    /// A problem at the definition of something.
+    pub(super) fn problem(&self, key: &ItemKey, message: String) -> SyncProblem {
+        let (file, line) = self.positions.get(key).cloned().unwrap_or_default();
+        SyncProblem { file, line, column: 0, message }
+    }
+}
+
+/// The settings and credentials that a client was made with.
+type RemoteKey = (Arc<SourceSpec>, Option<Arc<SecretVersion>>);
+
+pub(super) struct Repository {
+    context: Context,
+    id: SourceId,
+    /// Kept, so that a poll is one request.
+    remote: Option<(RemoteKey, Arc<Remote>)>,
+}
+
+fn describe(error: impl ToString) -> String {
+    one_line(&error.to_string(), MESSAGE_BYTES_MAX)
+}
+
+impl Repository {
+    pub(super) fn new(context: &Context, id: &SourceId) -> Self {
+        Self { context: context.clone(), id: id.clone(), remote: None }
+    }
+
+    /// A client with the newest credentials. It makes no request yet.
+    pub(super) async fn remote(
+        &mut self,
+        state: &State,
+        spec: &Arc<SourceSpec>,
+    ) -> Result<Arc<Remote>, String> {
+        let project = self.id.project.clone();
+        let secret = spec.credentials.clone().map(|name| SecretId { project, name });
+        let version = secret.as_ref().map(|secret| state.secrets().newest(secret).cloned());
+        let key = (spec.clone(), version.transpose().map_err(describe)?);
+        if let Some((_, remote)) = self.remote.as_ref().filter(|(known, _)| *known == key) {
+            return Ok(remote.clone());
+        }
+        let mut credentials = None;
+        if let (Some(secret), Some(version)) = (&secret, &key.1) {
+            let value = self.context.vault.open(secret, version).await.map_err(describe)?;
+            credentials =
+                Some(Credentials::parse(&value).map_err(|why| format!("secret {secret}: {why}"))?);
+        }
+        let is_refused = state.ownership().is_active() && !spec.local;
+        let loopback = if is_refused { Loopback::Refused } else { Loopback::Allowed };
+        let mut remote =
+            Remote::new(self.context.consensus.env(), &spec.url, credentials, loopback)
+                .map_err(describe)?;
+        if let Some(pem) = &spec.ca {
+            remote = remote.with_ca(pem).map_err(describe)?;
+        }
+        Ok(self.remote.insert((key, Arc::new(remote))).1.clone())
+    }
+
+    /// The newest commit that the source may take; none while it waits for another source.
+    pub(super) async fn head(
+        &mut self,
+        state: &State,
+        source: &Source,
+    ) -> Result<Option<String>, String> {
+        if let Some(after) = &source.spec.after {
+            return soaked_commit(state, source, after, self.context.consensus.state_time());
+        }
+        let name = &source.spec.reference;
+        let names = if name == "HEAD" || name.starts_with("refs/") {
+            vec![name.clone()]
+        } else {
+            vec![format!("refs/heads/{name}"), format!("refs/tags/{name}")]
+        };
+        let remote = self.remote(state, &source.spec).await?;
+        let listed = remote.list_refs(&names).await.map_err(describe)?;
+        match names.iter().find_map(|name| listed.get(name)) {
+            Some(commit) => Ok(Some(commit.to_string())),
+            None => {
+                Err(format!("the repository has no branch or tag {name}; push it, or change --ref"))
+            }
+        }
+    }
+
+    /// Fetches and reads a commit. Unlike the problems of its contents, an error may pass.
+    pub(super) async fn load(
+        &mut self,
+        state: &State,
+        spec: &Arc<SourceSpec>,
+        commit: &str,
+    ) -> Result<Arc<CommitContents>, String> {
+        let object =
+            commit.parse::<ObjectId>().map_err(|_| format!("{commit} is not a valid commit"))?;
+        let remote = self.remote(state, spec).await?;
+        let checkout = remote.fetch(object).await.map_err(describe)?;
+        let (id, spec) = (self.id.clone(), spec.clone());
+        let permit = self.context.work.commits.enter().await;
+        permit.run(move |_| Arc::new(read(&checkout, &id, &spec))).await.map_err(describe)
+    }
+}
+
+fn read(checkout: &Checkout, id: &SourceId, spec: &SourceSpec) -> CommitContents {
+    let verify = |text: &str| checkout.verify(&AllowedSigners::parse(text)?);
+    let (found, signer) = (checkout.commit(), spec.signed_by.as_deref().map(verify).transpose());
+    let line = |text: &str| one_line(text, SOURCE_TEXT_BYTES_MAX);
+    let commit = Arc::new(SourceCommit {
+        id: found.id.to_string(),
+        author: line(&format!("{} <{}>", found.author, found.email)),
+        subject: line(&found.subject),
+        signer: signer.as_ref().ok().and_then(Option::as_deref).map(line),
+    });
+    let mut contents = CommitContents { commit, ..CommitContents::default() };
+    if let Err(why) = signer {
+        contents.problems.push(describe(why).into());
+        return contents;
+    }
+    match files::read(checkout, &spec.path, &id.project, id.name.as_str()) {
+        Ok(files) => {
+            for item in files.jobs {
+                contents.add(ItemContent::Job(item.value.into()), item.file, item.line);
+            }
+            for item in files.policies {
+                contents.add(ItemContent::Policy(item.value.into()), item.file, item.line);
+            }
+            for item in files.rules {
+                contents.add(ItemContent::Rules(item.value.into()), item.file, item.line);
+            }
+            for item in files.variables {
+                let VariableDefinition { layer, path, value, json, locked } = item.value;
+                let (key, value) = ((layer, path), RawBytes(value));
+                contents.add(
+                    ItemContent::Variable { key, value, json, locked },
+                    item.file,
+                    item.line,
+                );
+            }
+            contents.warnings = files.warnings.into_iter().map(describe).collect();
+        }
+        Err(problems) => {
+            for files::FileProblem { file, line, column, message } in problems {
+                contents.problems.push(SyncProblem { file, line, column, message });
+            }
+        }
+    }
+    contents
+}

@@ -1,0 +1,171 @@
+//! Validates the settings of a source, and what its caller needs for them.
+
+use orch_git::{AllowedSigners, check_url};
+
+use super::identity::ceiling;
+use crate::error::Problem;
+use crate::guard::Caller;
+use crate::limits::{SOURCE_DURATION_MS_MAX, SOURCE_KEYS_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::privileges::Privilege;
+use crate::model::secret::{SecretId, SecretName};
+use crate::model::source::{SourceId, SourceSpec};
+use crate::model::time::Millis;
+use crate::model::url::names_loopback;
+use crate::state::State;
+use crate::view::source::PutSource;
+
+fn invalid(field: &str, why: impl std::fmt::Display) -> Problem {
+    Problem::invalid(format!("{field}: {why}"))
+}
+
+pub(super) fn duration(field: &str, text: &str, min_secs: u64) -> Result<Millis, Problem> {
+    let (min, max) = (Millis::from_secs(min_secs), Millis(SOURCE_DURATION_MS_MAX));
+    match text.parse::<Millis>() {
+        Ok(value) if (min..=max).contains(&value) => Ok(value),
+        Ok(_) => Err(invalid(field, format!("must be {min} to {max}"))),
+        Err(error) => Err(invalid(field, error)),
+    }
+}
+
+/// The start of a commit's ID.
+pub(super) fn commit_prefix(field: &str, text: Option<String>) -> Result<Option<String>, Problem> {
+    let is_valid =
+        |text: &str| (4..=40).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_hexdigit());
+    if !text.as_deref().is_none_or(is_valid) {
+        return Err(invalid(field, "not a valid commit; use 4 to 40 hexadecimal digits"));
+    }
+    Ok(text.map(|text| text.to_ascii_lowercase()))
+}
+
+/// The source that `after` names: in the own project, or the only one that the caller may see.
+fn predecessor(
+    state: &State,
+    caller: &Caller,
+    id: &SourceId,
+    text: &str,
+) -> Result<SourceId, Problem> {
+    let named = SourceId::parse_relative(&id.project, text).map_err(|why| invalid("after", why))?;
+    let read = Permission::new(Verb::Read, Kind::Job);
+    let mut found: Vec<_> = state.sources().all().map(|(other, _)| other).collect();
+    found.retain(|other| {
+        *other != id && other.name == named.name && caller.may(read, Some(&other.project))
+    });
+    match found.as_slice() {
+        all if all.contains(&&named) => Ok(named),
+        [only] if !text.contains('/') => Ok((*only).clone()),
+        _ => Err(invalid(
+            "after",
+            format!("{text} does not name one other source; use PROJECT/NAME from: orch source ls"),
+        )),
+    }
+}
+
+pub(super) fn parse(
+    state: &State,
+    caller: &Caller,
+    id: &SourceId,
+    put: PutSource,
+) -> Result<SourceSpec, Problem> {
+    for (field, text, max) in [
+        ("git", Some(&put.git), SOURCE_TEXT_BYTES_MAX),
+        ("ref", put.r#ref.as_ref(), SOURCE_TEXT_BYTES_MAX),
+        ("path", put.path.as_ref(), SOURCE_TEXT_BYTES_MAX),
+        ("ca", put.ca.as_ref(), SOURCE_KEYS_BYTES_MAX),
+        ("signed_by", put.signed_by.as_ref(), SOURCE_KEYS_BYTES_MAX),
+    ] {
+        if text.is_some_and(|text| text.len() > max) {
+            return Err(invalid(field, format!("must have at most {max} bytes")));
+        }
+    }
+    check_url(&put.git).map_err(|why| invalid("git", why))?;
+    if let Some(text) = &put.signed_by {
+        AllowedSigners::parse(text).map_err(|why| invalid("signed_by", why))?;
+    }
+    let path = put.path.unwrap_or_default();
+    let parts: Vec<_> = path.split('/').filter(|part| !["", "."].contains(part)).collect();
+    if parts.contains(&"..") || path.contains(char::is_control) {
+        return Err(invalid("path", "must be inside the repository, for example envs/prod"));
+    }
+    let after = put.after.map(|text| predecessor(state, caller, id, &text)).transpose()?;
+    let other = after.as_ref().and_then(|other| state.sources().get(other)).map(|one| &one.spec);
+    let default_ref = other.map_or("HEAD", |other| other.reference.as_str());
+    let reference = put.r#ref.unwrap_or_else(|| default_ref.to_owned());
+    if reference.is_empty()
+        || reference.contains(|c: char| c.is_control() || " ~^:?*[\\".contains(c))
+    {
+        return Err(invalid("ref", "not a valid branch or tag; use a name, for example main"));
+    }
+    match other {
+        Some(other) if other.url != put.git || other.reference != reference => {
+            let why =
+                format!("that source follows {} of {}; use the same", other.reference, other.url);
+            return Err(invalid("after", why));
+        }
+        None if put.soak.is_some() => {
+            return Err(invalid("soak", "has no effect without after; name a source there"));
+        }
+        _ => {}
+    }
+    let secret = |field: &str, text: Option<String>| -> Result<Option<SecretName>, Problem> {
+        let Some(text) = text else { return Ok(None) };
+        let name = text.parse::<SecretName>().map_err(|why| invalid(field, why))?;
+        caller.needs_on(
+            Permission::new(Verb::Use, Kind::Secret),
+            Some(&id.project),
+            Some(name.as_str()),
+        )?;
+        let secret = SecretId { project: id.project.clone(), name };
+        state.secrets().newest(&secret).map_err(|why| invalid(field, why))?;
+        Ok(Some(secret.name))
+    };
+    let local = put.local || names_loopback(&put.git);
+    if local {
+        let rule = Permission::new(Privilege::LocalWebhook.verb(), Kind::Job).into();
+        let what = format!("source {id} would call a server's loopback address");
+        caller.needs_rules(&[rule], Some(&id.project), &what)?;
+    }
+    Ok(SourceSpec {
+        url: put.git,
+        reference,
+        path: parts.join("/"),
+        every: duration("every", put.every.as_deref().unwrap_or("1m"), 1)?,
+        prune: put.prune,
+        manual: put.manual,
+        credentials: secret("credentials", put.credentials)?,
+        ca: put.ca,
+        signed_by: put.signed_by,
+        after,
+        soak: duration("soak", put.soak.as_deref().unwrap_or("0s"), 0)?,
+        notify: secret("notify", put.notify)?,
+        local,
+        put_by: caller.name().to_owned(),
+        ceiling: ceiling(caller, &id.project),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_begins_with_its_field() {
+        let id = SourceId::parse_relative(&Default::default(), "git").unwrap();
+        let with = |field: &str, value: &str| {
+            let mut put = json!({ "git": "https://git.example/a" });
+            put[field] = value.into();
+            let caller = Caller::internal(None, Vec::new());
+            parse(&State::default(), &caller, &id, serde_json::from_value(put).unwrap())
+        };
+        assert_eq!(with("path", "./envs//prod/").unwrap().path, "envs/prod");
+        for pair in
+            "git=file:///a path=a/../.. ref=pr/* every=0s soak=1m after=git notify=none signed_by=x"
+                .split(' ')
+        {
+            let (field, value) = pair.split_once('=').unwrap();
+            assert!(with(field, value).unwrap_err().detail.starts_with(field), "{pair}");
+        }
+    }
+}

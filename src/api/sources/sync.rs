@@ -1,0 +1,282 @@
+//! Applies the commits that the planner chooses, and records the health of the applied one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+use super::check::{self, SyncPlan};
+use super::controller::{SourceWorker, TICK};
+use super::repository::{CommitContents, Repository};
+use super::{find, one_line};
+use crate::context::blocking;
+use crate::env::retry::Backoff;
+use crate::error::{Problem, UNCHECKED};
+use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, SYNC_DETAILS_KEPT, SYNC_WRITES_MAX};
+use crate::model::source::{
+    ItemKey, SourceCommit, SourceSpec, SyncCause, SyncProblem, SyncRecord, SyncState,
+};
+use crate::planner::sources::{NextSync, health_step, is_repeated_failure, next_sync};
+use crate::policies::scan;
+use crate::state::sources::{ItemWrite, Source, SyncStep};
+use crate::state::{Command, Reply, codec};
+use crate::variables::check_change;
+use crate::view::audit::AuditedJob;
+use crate::view::source::SourceDiffRow;
+
+/// How long a fetch waits for those of other sources, which may be slow.
+const FETCH_QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
+const CONCURRENT_SCANS: usize = 16;
+/// Checks of one write whose variables keep changing.
+const CHECK_ATTEMPTS: usize = 5;
+
+/// The syncs of one source.
+struct SyncLoop {
+    worker: SourceWorker,
+    cache: CommitCache,
+    /// When a commit may be tried again, by epoch and ID.
+    delays: BTreeMap<(u64, String), (Instant, Backoff)>,
+}
+
+/// The applied and the newest commit, so that repairs and retries need no Git server.
+struct CommitCache {
+    repository: Repository,
+    fetches: Arc<Semaphore>,
+    loaded: Vec<(Arc<SourceSpec>, Arc<CommitContents>)>,
+}
+
+pub(super) async fn run(worker: SourceWorker, fetches: Arc<Semaphore>) {
+    let repository = Repository::new(&worker.context, &worker.id);
+    let cache = CommitCache { repository, fetches, loaded: Vec::new() };
+    let mut syncs = SyncLoop { worker, cache, delays: BTreeMap::new() };
+    loop {
+        // The state still says what is due.
+        if let Err(problem) = Box::pin(syncs.advance()).await {
+            tracing::debug!(source = %syncs.worker.id, "sync interrupted: {}", problem.detail);
+        }
+        syncs.worker.wait(TICK).await;
+    }
+}
+
+impl CommitCache {
+    async fn get(
+        &mut self,
+        worker: &SourceWorker,
+        source: &Source,
+        commit: &str,
+    ) -> Result<Arc<CommitContents>, Problem> {
+        let kept = [source.target(), source.synced()];
+        self.loaded.retain(|(spec, one)| {
+            *spec == source.spec && kept.contains(&Some(one.commit.id.as_str()))
+        });
+        if let Some((_, known)) = self.loaded.iter().find(|(_, one)| one.commit.id == commit) {
+            return Ok(known.clone());
+        }
+        let _permit = timeout(FETCH_QUEUE_TIMEOUT, self.fetches.acquire()).await;
+        let contents = self
+            .repository
+            .load(&worker.state(), &source.spec, commit)
+            .await
+            .map_err(Problem::conflict)?;
+        self.loaded.push((source.spec.clone(), contents.clone()));
+        Ok(contents)
+    }
+}
+
+impl SyncLoop {
+    async fn advance(&mut self) -> Result<(), Problem> {
+        let (state, id) = (self.worker.state(), self.worker.id.clone());
+        let (source, now) = (find(&state, &id)?, self.worker.context.consensus.state_time());
+        if let Some(step) = health_step(&state, &id, now) {
+            self.worker.step(&source, step).await?;
+        }
+        self.delays.retain(|(epoch, _), _| *epoch == source.epoch);
+        let next = next_sync(&state, &id, now, &|commit| {
+            self.delays.iter().any(|((_, one), (due, _))| one == commit && Instant::now() < *due)
+        });
+        drop(state);
+        let (commit, cause) = match next {
+            NextSync::Idle => return Ok(()),
+            NextSync::Decline(why) => {
+                return self.worker.step(&source, SyncStep::Decline(why)).await.map(drop);
+            }
+            NextSync::Apply(commit, cause) => (commit, cause),
+        };
+        let ended = self.sync(&source, &commit, cause).await;
+        // Also after a success, so that it does not race with a program that keeps changing a job.
+        let longest = source.spec.every.as_duration().clamp(TICK, 300 * TICK);
+        let first = (Instant::now(), Backoff::new(TICK, longest));
+        let (due, backoff) = self.delays.entry((source.epoch, commit)).or_insert(first);
+        if matches!(ended, Ok(SyncState::Applied | SyncState::Blocked)) {
+            backoff.reset();
+        }
+        *due = Instant::now() + backoff.next_delay();
+        ended.map(drop)
+    }
+
+    async fn sync(
+        &mut self,
+        source: &Source,
+        commit: &str,
+        cause: SyncCause,
+    ) -> Result<SyncState, Problem> {
+        let (worker, cache) = (&self.worker, &mut self.cache);
+        let unread = Arc::new(SourceCommit { id: commit.to_owned(), ..SourceCommit::default() });
+        let mut contents = Arc::new(CommitContents { commit: unread, ..CommitContents::default() });
+        let prepare = async {
+            contents = cache.get(worker, source, commit).await?;
+            plan_with_scans(worker, &contents).await
+        };
+        let mut plan = match worker.in_epoch(source, prepare).await {
+            None => return Ok(SyncState::Superseded),
+            Some(Ok(plan)) => plan,
+            Some(Err(why)) => SyncPlan { problems: vec![why.detail.into()], ..SyncPlan::default() },
+        };
+        let warnings = plan.warnings.iter().take(SYNC_DETAILS_KEPT);
+        let mut record = SyncRecord {
+            number: source.last_sync() + 1,
+            commit: contents.commit.clone(),
+            cause,
+            by: source.request.as_ref().map(|request| request.by.clone()),
+            warnings: warnings.map(|text| one_line(text, MESSAGE_BYTES_MAX)).collect(),
+            ..SyncRecord::default()
+        };
+        let begins = plan.problems.is_empty() && !plan.writes.is_empty();
+        if begins {
+            record.changed = plan.rows.len() as u32;
+            record.changes = plan.rows.iter().take(SYNC_DETAILS_KEPT).map(summary).collect();
+            worker.step(source, SyncStep::Record(Arc::new(record.clone()))).await?;
+            let mut done = 0;
+            while done < plan.writes.len() && plan.problems.is_empty() {
+                match write_batch(worker, source, &record, &plan.writes[done..]).await {
+                    Ok(count) => done += count,
+                    Err(why) if why.status.is_server_error() => return Err(why),
+                    Err(why) => {
+                        let message = format!("{}; {done} earlier writes were made", why.detail);
+                        plan.problems.push(contents.problem(&plan.writes[done].key, message));
+                    }
+                }
+            }
+        }
+        record.problems = plan.problems.into_iter().take(SYNC_DETAILS_KEPT).map(bounded).collect();
+        record.state = match (record.problems.is_empty(), plan.blocked) {
+            (false, _) => SyncState::Failed,
+            (_, true) => SyncState::Blocked,
+            _ => SyncState::Applied,
+        };
+        if begins || !is_repeated_failure(source, &record) {
+            let done = worker.step(source, SyncStep::Record(Arc::new(record.clone()))).await?;
+            audit(worker, &record, done.index, &[]);
+        }
+        Ok(record.state)
+    }
+}
+
+/// Plans on the newest state; if that needs verdicts of scanners, again with those.
+async fn plan_with_scans(
+    worker: &SourceWorker,
+    contents: &Arc<CommitContents>,
+) -> Result<SyncPlan, Problem> {
+    let (context, id, mut has_scanned) = (&worker.context, &worker.id, false);
+    loop {
+        let state = worker.state();
+        let source = find(&state, id)?;
+        let plan = check::plan(context, &state, (id, &source), contents, None).await?;
+        if has_scanned || plan.unscanned.is_empty() || !plan.problems.is_empty() {
+            return Ok(plan);
+        }
+        for jobs in plan.unscanned.chunks(CONCURRENT_SCANS) {
+            let scans: Vec<_> = jobs.iter().map(|spec| scan(context, spec)).collect();
+            join_all(scans).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        has_scanned = true;
+    }
+}
+
+/// Makes the first of some writes in one log entry, and returns how many.
+async fn write_batch(
+    worker: &SourceWorker,
+    source: &Source,
+    record: &SyncRecord,
+    writes: &[ItemWrite],
+) -> Result<usize, Problem> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for write in writes.iter().take(SYNC_WRITES_MAX) {
+        bytes += codec::to_bytes(write).map_or(0, |encoded| encoded.len());
+        if bytes > REQUEST_BYTES_MAX / 4 && !batch.is_empty() {
+            break;
+        }
+        batch.push(write.clone());
+    }
+    let mut checks = 0;
+    let done = loop {
+        match worker.step(source, SyncStep::Write(record.number, batch.clone())).await {
+            Err(why) if why.code == UNCHECKED && checks < CHECK_ATTEMPTS => checks += 1,
+            done => break done?,
+        }
+        let state = worker.state();
+        match batch[0].command(&state, &worker.id) {
+            Some(Command::SubmitJob { spec, .. }) => scan(&worker.context, &spec).await?,
+            Some(Command::ChangeVariable(change)) => {
+                batch[0].checked =
+                    blocking(&worker.context, move || check_change(&state, *change)).await??;
+            }
+            _ => {}
+        }
+    };
+    let Reply::Written { count } = done.reply else {
+        return Err(Problem::internal("unexpected reply from the state machine (bug)"));
+    };
+    batch.truncate(count as usize);
+    audit(worker, record, done.index, &batch);
+    Ok(batch.len())
+}
+
+fn summary(row: &SourceDiffRow) -> String {
+    let by = row.changed_by.as_ref().map(|by| format!(" (changed by {by})")).unwrap_or_default();
+    format!("{} {} {}{by}", row.action, row.kind, row.name)
+}
+
+pub(super) fn bounded(problem: SyncProblem) -> SyncProblem {
+    let [file, message] =
+        [&problem.file, &problem.message].map(|text| one_line(text, MESSAGE_BYTES_MAX));
+    SyncProblem { file, message, ..problem }
+}
+
+/// Records a batch of writes, or the end of a sync.
+fn audit(worker: &SourceWorker, record: &SyncRecord, index: u64, writes: &[ItemWrite]) {
+    let Some(log) = &worker.context.audit else { return };
+    let (id, state, mut row, mut others) = (&worker.id, worker.state(), log.request(), Vec::new());
+    for write in writes {
+        let ItemKey::Job(name) = &write.key else {
+            others.push(write.key.to_string());
+            continue;
+        };
+        let version = state.job(&id.job(name)).map_or(0, |job| job.current().version);
+        row.jobs.push(AuditedJob {
+            project: id.project.to_string(),
+            job: name.to_string(),
+            version,
+        });
+    }
+    let details = [
+        ("commit", json!(record.commit.id)),
+        ("author", json!(record.commit.author)),
+        ("signer", json!(record.commit.signer)),
+        ("cause", json!(<&str>::from(record.cause))),
+        ("state", json!(<&str>::from(record.state))),
+        ("by", json!(record.by)),
+        ("items", json!((!others.is_empty()).then_some(others))),
+    ];
+    let details = details.into_iter().filter(|(_, value)| !value.is_null());
+    row.details = details.map(|(name, value)| (name.to_owned(), value)).collect();
+    row.who = Some(format!("source:{id}"));
+    row.what = format!("SYNC /v1/sources/{}?project={}", id.name, id.project);
+    row.status = Some(if record.state == SyncState::Failed { 422 } else { 200 });
+    row.index = Some(index);
+    log.enqueue(row);
+}

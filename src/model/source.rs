@@ -1,0 +1,283 @@
+//! Sources: paths in Git repositories whose files say what a project runs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::name::{JobId, JobName, NameError, PolicyName, ProjectName, SourceName};
+use super::role::RoleRule;
+use super::secret::SecretName;
+use super::time::{Millis, Timestamp};
+use super::variable::VariablePath;
+
+/// A source in its project.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SourceId {
+    pub project: ProjectName,
+    pub name: SourceName,
+}
+
+impl SourceId {
+    /// Parses `PROJECT/NAME`, or a name in `project`.
+    ///
+    /// # Errors
+    /// A name is not valid.
+    pub fn parse_relative(project: &ProjectName, text: &str) -> Result<Self, NameError> {
+        let (project, name) = text.split_once('/').unwrap_or((project.as_str(), text));
+        Ok(Self { project: project.parse()?, name: name.parse()? })
+    }
+
+    /// A job of its project.
+    pub fn job(&self, name: &JobName) -> JobId {
+        JobId { project: self.project.clone(), name: name.clone() }
+    }
+
+    /// The command line with a verb for it.
+    pub fn command(&self, verb: &str) -> String {
+        format!("orch source {verb} {} -p {}", self.name, self.project)
+    }
+
+    /// What the secret of its webhook is sealed for.
+    pub fn purpose(&self) -> String {
+        format!("webhook of source {self}")
+    }
+}
+
+impl fmt::Display for SourceId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.project, self.name)
+    }
+}
+
+/// The settings of a source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceSpec {
+    pub url: String,
+    /// A branch, a tag, a full name or `HEAD`.
+    pub reference: String,
+    /// Empty: the whole repository.
+    pub path: String,
+    pub every: Millis,
+    pub prune: bool,
+    pub manual: bool,
+    pub credentials: Option<SecretName>,
+    /// PEM.
+    pub ca: Option<String>,
+    /// The text of an allowed signers file.
+    pub signed_by: Option<String>,
+    /// The source whose commits it takes, once they were healthy there for `soak`.
+    pub after: Option<SourceId>,
+    pub soak: Millis,
+    /// The secret with the URL that results are posted to.
+    pub notify: Option<SecretName>,
+    /// Whether it may call the loopback interface of a server.
+    pub local: bool,
+    /// The caller that has last put it.
+    pub put_by: String,
+    /// The permissions of that caller then, which the source never exceeds.
+    pub ceiling: BTreeSet<RoleRule>,
+}
+
+/// A commit. Only its ID is known if it could not be fetched.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceCommit {
+    pub id: String,
+    /// `NAME <ADDRESS>`.
+    pub author: String,
+    pub subject: String,
+    /// The principal whose signature was verified.
+    pub signer: Option<String>,
+}
+
+/// A commit's ID in messages.
+pub fn short_commit(id: &str) -> &str {
+    &id[..id.floor_char_boundary(8)]
+}
+
+/// Something that a source can own in its project, in the order of writing.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ItemKey {
+    Policy(PolicyName),
+    /// Of a job, or of the project.
+    Variable(Option<JobName>, VariablePath),
+    Rules(String),
+    Job(JobName),
+}
+
+impl ItemKey {
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Policy(_) => "policy",
+            Self::Variable(..) => "variable",
+            Self::Rules(_) => "rules",
+            Self::Job(_) => "job",
+        }
+    }
+
+    pub fn name(&self) -> String {
+        match self {
+            Self::Policy(name) => name.to_string(),
+            Self::Variable(None, path) => path.to_string(),
+            Self::Variable(Some(job), path) => format!("{job}:{path}"),
+            Self::Rules(name) => name.clone(),
+            Self::Job(name) => name.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for ItemKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind(), self.name())
+    }
+}
+
+/// What a source knows of something that it owns.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnedItem {
+    /// Of its definition in the repository when it was last written.
+    pub digest: u64,
+    /// The version of a job after that write.
+    pub version: u64,
+    /// The caller and time of a change by hand since.
+    pub drift: Option<(String, Timestamp)>,
+    /// The source's commit when its version of a job was reverted.
+    pub reverted: Option<String>,
+    /// It is no longer in the repository, and was not pruned.
+    pub orphaned: bool,
+}
+
+/// Why a commit is refused.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncProblem {
+    /// Empty if it concerns no file.
+    pub file: String,
+    /// From 1; 0 if unknown, like the column.
+    pub line: u32,
+    pub column: u32,
+    pub message: String,
+}
+
+impl From<String> for SyncProblem {
+    fn from(message: String) -> Self {
+        Self { message, ..Self::default() }
+    }
+}
+
+impl fmt::Display for SyncProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { file, line, column, message } = self;
+        match (file.as_str(), line, column) {
+            ("", ..) => f.write_str(message),
+            (_, 0, _) => write!(f, "{file}: {message}"),
+            (_, _, 0) => write!(f, "{file}:{line}: {message}"),
+            _ => write!(f, "{file}:{line}:{column}: {message}"),
+        }
+    }
+}
+
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
+pub enum SyncCause {
+    /// A new commit, or new settings.
+    #[default]
+    Commit,
+    Drift,
+    Request,
+    Rollback,
+}
+
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
+pub enum SyncState {
+    #[default]
+    Running,
+    Applied,
+    /// Applied, but pruning waits for a confirmation.
+    Blocked,
+    Failed,
+    Superseded,
+}
+
+/// One attempt to apply a commit.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncRecord {
+    /// From 1.
+    pub number: u64,
+    pub commit: Arc<SourceCommit>,
+    pub cause: SyncCause,
+    /// The caller that has asked for it.
+    pub by: Option<String>,
+    pub state: SyncState,
+    /// The last change of its state.
+    pub at: Timestamp,
+    /// The number of planned changes, and the first of them.
+    pub changed: u32,
+    pub changes: Vec<String>,
+    pub problems: Vec<SyncProblem>,
+    pub warnings: Vec<String>,
+}
+
+/// A caller's request for a sync.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncRequest {
+    pub by: String,
+    /// Only if the commit's ID starts with this.
+    pub commit: Option<String>,
+    /// Prune, however much that is.
+    pub prune: bool,
+}
+
+/// A commit that a source has applied completely.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppliedCommit {
+    pub commit: Arc<SourceCommit>,
+    /// Set while it runs and is healthy.
+    pub healthy_since: Option<Timestamp>,
+    /// How long it had been healthy when it was replaced.
+    pub healthy_for: Option<Millis>,
+    pub was_healthy: bool,
+    /// A rollback has left it.
+    pub rolled_back: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceSuspension {
+    pub by: String,
+    /// None: until it is resumed.
+    pub until: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum SourceEvent {
+    Written,
+    Removed,
+    Suspended,
+    Resumed,
+    Requested,
+    /// It has found a new commit.
+    Commit,
+    Unreachable,
+    Applied,
+    Blocked,
+    Failed,
+    Healthy,
+    Reverted,
+    Drifted,
+}
+
+/// A result that waits for its delivery to the source's webhook.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceReport {
+    /// The index of its event.
+    pub index: u64,
+    pub event: SourceEvent,
+    pub commit: Arc<SourceCommit>,
+    pub message: String,
+}

@@ -1,0 +1,68 @@
+//! What a sync writes and prunes.
+//!
+//! A definition is compared with the one that the source has last written, not with what runs. So
+//! a batch job is not started again, and what autoscaling or a workflow has set stays.
+
+use std::collections::BTreeSet;
+
+use crate::model::dependency::topological_ranks;
+use crate::model::source::{ItemKey, SourceId};
+use crate::state::State;
+use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
+
+#[derive(Debug)]
+pub struct SyncChanges {
+    /// In their order.
+    pub writes: Vec<ItemWrite>,
+    /// Whether pruning needs a confirmation.
+    pub blocked: bool,
+}
+
+/// The writes that apply a commit; `wanted` puts all its definitions.
+pub fn changes(
+    state: &State,
+    id: &SourceId,
+    source: &Source,
+    commit: &str,
+    wanted: &[ItemWrite],
+) -> SyncChanges {
+    let is_due = |write: &&ItemWrite| match source.items.get(&write.key) {
+        Some(item) if item.digest == write.digest && !item.orphaned => match &item.reverted {
+            Some(at) => at != commit || source.request.is_some(),
+            None => item.drift.is_some(),
+        },
+        _ => true,
+    };
+    let mut writes: Vec<_> = wanted.iter().filter(is_due).cloned().collect();
+    let ranks = topological_ranks(wanted.iter().filter_map(|write| match &write.action {
+        WriteAction::Put(ItemContent::Job(spec)) => Some(&**spec),
+        _ => None,
+    }));
+    writes.sort_by_cached_key(|write| match &write.key {
+        ItemKey::Job(name) => (ranks.get(&id.job(name)).copied(), write.key.clone()),
+        key => (None, key.clone()),
+    });
+
+    let kept: BTreeSet<_> = wanted.iter().map(|write| &write.key).collect();
+    let exists = |key: &ItemKey| state.item_content(id, key).is_some();
+    let live: Vec<&ItemKey> = source.items.keys().filter(|key| exists(key)).collect();
+    let is_too_much = |only_jobs: bool| {
+        let all = live.iter().filter(|key| !only_jobs || matches!(key, ItemKey::Job(_)));
+        all.clone().filter(|key| !kept.contains(**key)).count() * 3 > all.count()
+    };
+    let gone: Vec<_> = source.items.iter().filter(|(key, _)| !kept.contains(*key)).collect();
+    // What a later commit adds must not make the share small enough.
+    let still_waits = source.blocked && gone.iter().any(|(key, item)| item.orphaned && exists(key));
+    let is_confirmed = source.request.as_ref().is_some_and(|request| request.prune);
+    let blocked = source.spec.prune
+        && !is_confirmed
+        && (still_waits || is_too_much(true) || is_too_much(false));
+    let prunes = is_confirmed || (source.spec.prune && !blocked);
+    for (key, item) in gone.into_iter().rev() {
+        let action = if prunes || !exists(key) { WriteAction::Prune } else { WriteAction::Orphan };
+        if action == WriteAction::Prune || !item.orphaned {
+            writes.push(ItemWrite { key: key.clone(), action, digest: 0, checked: None });
+        }
+    }
+    SyncChanges { writes, blocked }
+}

@@ -1,0 +1,69 @@
+//! The health of a source's jobs. Replicas that only start, as after scaling, don't affect it.
+
+use crate::model::allocation::Health;
+use crate::model::deployment::DeploymentStatus;
+use crate::model::job::JobKind;
+use crate::model::name::JobId;
+use crate::model::source::{ItemKey, SourceId};
+use crate::model::time::Timestamp;
+use crate::state::sources::{Source, SyncStep};
+use crate::state::{JobOutcome, State};
+
+/// From best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SourceHealth {
+    Healthy,
+    Progressing,
+    Degraded,
+}
+
+impl SourceHealth {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Progressing => "progressing",
+            Self::Degraded => "degraded",
+        }
+    }
+}
+
+/// None if the job has expired or was purged.
+pub fn job_health(state: &State, id: &JobId, now: Timestamp) -> Option<SourceHealth> {
+    let job = state.job(id)?;
+    let status = state.latest_deployment(job).map(|latest| latest.status);
+    let replicas = || state.live_of(id).filter(|alloc| alloc.is_active());
+    Some(match job.kind() {
+        _ if job.outcome == Some(JobOutcome::Complete) => SourceHealth::Healthy,
+        _ if !job.active() => SourceHealth::Degraded,
+        JobKind::Batch { .. } => SourceHealth::Progressing,
+        JobKind::Workflow | JobKind::Service { replicas: 0 } => SourceHealth::Healthy,
+        _ if status == Some(DeploymentStatus::Failed) || job.ongoing_incident(now).is_some() => {
+            SourceHealth::Degraded
+        }
+        _ if matches!(status, Some(DeploymentStatus::Running | DeploymentStatus::Paused)) => {
+            SourceHealth::Progressing
+        }
+        _ if replicas().any(|alloc| alloc.health == Health::Unhealthy) => SourceHealth::Degraded,
+        _ if replicas().any(|alloc| alloc.available()) => SourceHealth::Healthy,
+        _ => SourceHealth::Degraded,
+    })
+}
+
+/// That of its worst job.
+pub fn health(state: &State, id: &SourceId, source: &Source, now: Timestamp) -> SourceHealth {
+    let each = source.items.iter().filter_map(|(key, item)| match key {
+        _ if item.reverted.is_some() => Some(SourceHealth::Degraded),
+        ItemKey::Job(name) if !item.orphaned => job_health(state, &id.job(name), now),
+        _ => None,
+    });
+    each.max().unwrap_or(SourceHealth::Healthy)
+}
+
+/// The step that records another health of the applied commit. With drift, something else runs.
+pub fn health_step(state: &State, id: &SourceId, now: Timestamp) -> Option<SyncStep> {
+    let source = state.sources().get(id)?;
+    let (commit, known) = (source.synced()?, source.applied.last()?.healthy_since.is_some());
+    let is_healthy = source.items.values().all(|item| item.drift.is_none())
+        && health(state, id, source, now) == SourceHealth::Healthy;
+    (is_healthy != known).then(|| SyncStep::Health(commit.to_owned(), is_healthy))
+}

@@ -1,0 +1,12 @@
+//! Decisions of sources: which commit to apply (`next`), what that writes and prunes (`changes`),
+//! and whether it is healthy (`health`).
+
+mod changes;
+mod health;
+mod next;
+#[cfg(test)]
+mod tests;
+
+pub use self::changes::{SyncChanges, changes};
+pub use self::health::{SourceHealth, health, health_step, job_health};
+pub use self::next::{NextSync, is_repeated_failure, next_sync, observation, soaked_commit};

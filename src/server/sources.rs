@@ -1,0 +1,103 @@
+//! Posts the results of sources to their webhooks, in order. The syncs themselves are in the API,
+//! which has the admission checks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::env::egress::EgressError;
+use crate::env::retry::Backoff;
+use crate::model::secret::SecretId;
+use crate::model::source::{SourceId, SourceReport, SourceSpec};
+use crate::model::url::is_http;
+use crate::outbox::{self, Outbox, OutboxSender};
+use crate::secrets::vault::Vault;
+use crate::state::sources::{Source, SourceAction};
+use crate::state::{Command, State};
+
+/// Attempts after the first.
+const RETRIES: u32 = 4;
+/// The delay after the first failure; doubles each time.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Delivers the results of sources.
+#[derive(Debug)]
+pub struct SourceReports(pub Vault);
+
+impl Controller for SourceReports {
+    const NAME: &'static str = "source-reports";
+    const SCOPE: Scope = Scope::Leader;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        let consensus = self.0.consensus();
+        let calls = ReportCalls { vault: self.0.clone(), sender: OutboxSender::new(consensus) };
+        outbox::run(&calls, consensus, context).await
+    }
+}
+
+struct ReportCalls {
+    vault: Vault,
+    sender: OutboxSender,
+}
+
+impl Outbox for ReportCalls {
+    const CONCURRENCY: usize = 64;
+    type Key = SourceId;
+    type Input = Arc<Source>;
+
+    fn pending(state: &State) -> impl Iterator<Item = (&SourceId, Arc<Source>)> {
+        let waiting = state.sources().all().filter(|(_, source)| !source.reports.is_empty());
+        waiting.map(|(id, source)| (id, source.clone()))
+    }
+
+    fn subject(id: &SourceId) -> String {
+        format!("source {id}")
+    }
+
+    async fn call(&self, id: &SourceId, source: Arc<Source>) -> Option<Command> {
+        let report = source.reports.first()?;
+        let error = self.deliver(id, &source.spec, report).await.err();
+        let exists = self.vault.consensus().views().borrow().state.sources().get(id).is_some();
+        exists.then(|| SourceAction::Reported(report.index, error).on(id))
+    }
+}
+
+impl ReportCalls {
+    async fn deliver(
+        &self,
+        id: &SourceId,
+        spec: &SourceSpec,
+        report: &SourceReport,
+    ) -> Result<(), String> {
+        let Some(name) = spec.notify.clone() else { return Ok(()) };
+        let secret = SecretId { project: id.project.clone(), name };
+        let version =
+            self.vault.consensus().views().borrow().state.secrets().newest(&secret).cloned();
+        let version = version.map_err(|why| why.message)?;
+        let value = self.vault.open(&secret, &version).await.map_err(|why| why.to_string())?;
+        let url = str::from_utf8(&value).unwrap_or_default().trim();
+        if !is_http(url) {
+            return Err(format!("secret {secret} is not a valid URL; start it with https://"));
+        }
+        let (state, commit, message) =
+            (<&str>::from(report.event), &report.commit, &report.message);
+        let body = json!({
+            "id": report.index, "project": id.project, "source": id.name, "state": state,
+            "commit": commit.id, "author": commit.author, "subject": commit.subject,
+            "message": message, "text": format!("source {id} {state}: {message}"),
+        });
+        let (mut backoff, mut retries) = (Backoff::new(RETRY_DELAY, Duration::MAX), RETRIES);
+        loop {
+            match self.sender.post(url, spec.local, body.to_string()).await {
+                Ok(_) => return Ok(()),
+                Err(error) if retries == 0 || matches!(error, EgressError::Forbidden) => {
+                    return Err(error.to_string());
+                }
+                Err(_) => retries -= 1,
+            }
+            backoff.wait().await;
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Sources, what each owns, and their syncs. Start at [`SourceAction`].
+//!
+//! A sync takes several log entries. Each carries a [`SyncFence`], so that none is applied after a
+//! newer commit, a suspension, other settings or a write of a later leader. Changes by hand are
+//! noted when they are applied (`drift`), so that finding them needs no repository.
+
+mod change;
+mod drift;
+mod sync;
+mod table;
+mod write;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::table::{Source, SourceTable};
+pub use self::write::{ItemContent, ItemWrite, WriteAction};
+use super::Command;
+use crate::model::certificate::RawBytes;
+use crate::model::source::{SourceId, SourceSpec, SyncRecord, SyncRequest};
+use crate::model::time::Millis;
+
+/// A change of one source.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceChange {
+    pub id: SourceId,
+    pub action: SourceAction,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SourceAction {
+    Put(Arc<SourceSpec>),
+    /// Removes it; what it owns stays.
+    Remove,
+    Suspend {
+        by: String,
+        duration: Option<Millis>,
+    },
+    Resume,
+    Request(SyncRequest),
+    /// Holds an applied commit until the head changes.
+    Rollback {
+        by: String,
+        to: Option<String>,
+    },
+    /// Sets or removes the sealed secret of its webhook.
+    Hook(Option<RawBytes>),
+    /// Replaces that with the same secret under a newer key.
+    Reseal(RawBytes, RawBytes),
+    /// Makes the leader poll.
+    Poll,
+    /// Records the delivery of the report with this index, or why it was given up.
+    Reported(u64, Option<String>),
+    Step(SyncFence, SyncStep),
+}
+
+/// What the leader has seen of a source when it decided on a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncFence {
+    pub term: u64,
+    pub epoch: u64,
+}
+
+/// A step of the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SyncStep {
+    /// The result of a poll. Without a head, the known one stays.
+    Observe { head: Option<String>, error: Option<String> },
+    /// Ends a request without a sync.
+    Decline(String),
+    /// Adds the next sync, or ends the running one.
+    Record(Arc<SyncRecord>),
+    /// Writes of the running sync with this number. The reply has how many of the first were made.
+    Write(u64, Vec<ItemWrite>),
+    /// Whether the applied commit with this ID is healthy.
+    Health(String, bool),
+}
+
+impl SourceAction {
+    /// The command that does this to a source.
+    pub fn on(self, id: &SourceId) -> Command {
+        Command::ChangeSource(Box::new(SourceChange { id: id.clone(), action: self }))
+    }
+}

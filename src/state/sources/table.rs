@@ -1,0 +1,249 @@
+//! The table of sources.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::model::certificate::RawBytes;
+use crate::model::name::{ProjectName, SourceName};
+use crate::model::source::{
+    AppliedCommit, ItemKey, OwnedItem, SourceCommit, SourceId, SourceReport, SourceSpec,
+    SourceSuspension, SyncRecord, SyncRequest, SyncState,
+};
+use crate::model::time::Timestamp;
+use crate::projects::format_list;
+use crate::table::Table;
+use crate::time::change_each;
+use crate::{State, cost};
+
+/// A source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    pub spec: Arc<SourceSpec>,
+    /// Grows whenever the leader's earlier decisions become void.
+    pub epoch: u64,
+    /// The newest term whose leader has made a step.
+    pub term: u64,
+    /// The sealed secret of its webhook.
+    pub hook: Option<RawBytes>,
+    /// Counts the polls that were asked for.
+    pub polls: u64,
+    /// Nothing is synced before the result of another poll.
+    pub awaits_poll: bool,
+    /// The newest commit that it may take.
+    pub head: Option<String>,
+    /// Why the last poll has failed.
+    pub error: Option<String>,
+    /// The commit of a rollback.
+    pub hold: Option<String>,
+    pub suspension: Option<SourceSuspension>,
+    pub request: Option<SyncRequest>,
+    /// Why the last request has ended without a sync.
+    pub declined: Option<String>,
+    /// The last commit that was accepted.
+    pub current: Option<Arc<SourceCommit>>,
+    /// Whether all of `current` was written, with these settings.
+    pub complete: bool,
+    /// Whether pruning waits for a confirmation.
+    pub blocked: bool,
+    /// The last sync of the target, if it has failed.
+    pub failure: Option<Arc<SyncRecord>>,
+    /// Oldest first, like `history` and `reports`.
+    pub applied: Vec<AppliedCommit>,
+    pub history: Vec<Arc<SyncRecord>>,
+    pub reports: Vec<Arc<SourceReport>>,
+    pub report_error: Option<String>,
+    /// Rows of their own in a snapshot.
+    #[serde(skip)]
+    pub items: OrdMap<ItemKey, OwnedItem>,
+}
+
+impl Source {
+    /// The ID of the commit that it should run.
+    pub fn target(&self) -> Option<&str> {
+        self.hold.as_deref().or(self.head.as_deref())
+    }
+
+    /// The ID of the commit that it runs completely.
+    pub fn synced(&self) -> Option<&str> {
+        self.current.as_ref().filter(|_| self.complete).map(|commit| commit.id.as_str())
+    }
+
+    pub fn is_suspended(&self, now: Timestamp) -> bool {
+        self.suspension.as_ref().is_some_and(|one| one.until.is_none_or(|until| now < until))
+    }
+
+    /// Whether it syncs without a request.
+    pub fn is_automatic(&self, now: Timestamp) -> bool {
+        !self.spec.manual && !self.is_suspended(now)
+    }
+
+    /// The sync that has not ended.
+    pub fn running(&self) -> Option<&Arc<SyncRecord>> {
+        self.history.last().filter(|last| last.state == SyncState::Running)
+    }
+
+    /// The number of its last sync; 0 without one.
+    pub fn last_sync(&self) -> u64 {
+        self.history.last().map_or(0, |last| last.number)
+    }
+
+    pub(super) fn supersede(&mut self) {
+        if let Some(last) = self.history.last_mut().filter(|one| one.state == SyncState::Running) {
+            Arc::make_mut(last).state = SyncState::Superseded;
+        }
+    }
+
+    /// Starts an epoch. With the log's index, it differs from those of a removed source.
+    pub(super) fn next_epoch(&mut self, index: u64) {
+        self.epoch = index.max(self.epoch + 1);
+        self.supersede();
+    }
+
+    /// Ends the time in which the last applied commit runs.
+    pub(super) fn leave_commit(&mut self, now: Timestamp) {
+        if let Some(last) = self.applied.last_mut().filter(|_| self.complete) {
+            last.healthy_for = last.healthy_since.take().map(|since| now.since(since));
+        }
+        self.complete = false;
+    }
+
+    /// Drops what a snapshot can't know: requests, reports, health, and whether a secret was revoked.
+    fn restore(&mut self, known: Option<&Arc<Self>>, suspends: bool) {
+        self.next_epoch(known.map_or(0, |known| known.epoch + 1));
+        (self.term, self.request, self.awaits_poll) = (0, None, true);
+        self.hook = known.and_then(|known| known.hook.clone());
+        self.reports.clear();
+        self.applied.iter_mut().for_each(|one| one.healthy_since = None);
+        if suspends {
+            self.suspension = Some(SourceSuspension { by: "a restore".to_owned(), until: None });
+        }
+    }
+}
+
+/// The table of sources.
+#[derive(Debug, Clone, Default)]
+pub struct SourceTable {
+    pub(super) all: OrdMap<SourceId, Arc<Source>>,
+}
+
+/// A row of a snapshot.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum SourceTableRow {
+    Source(SourceId, Arc<Source>),
+    Item(SourceId, ItemKey, OwnedItem),
+}
+
+impl SourceTable {
+    pub fn get(&self, id: &SourceId) -> Option<&Arc<Source>> {
+        self.all.get(id)
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (&SourceId, &Arc<Source>)> {
+        self.all.iter()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Whether it is an unchanged clone of `other`.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.all.ptr_eq(&other.all)
+    }
+
+    /// Those of a project.
+    pub fn of(&self, project: &ProjectName) -> Vec<(&SourceId, &Arc<Source>)> {
+        let first = SourceId { project: project.clone(), name: SourceName::first() };
+        self.all.range(first..).take_while(|(id, _)| id.project == *project).collect()
+    }
+
+    /// The source that owns something, or has left it as an orphan.
+    pub fn owner(&self, project: &ProjectName, key: &ItemKey) -> Option<(&SourceId, &OwnedItem)> {
+        self.of(project).into_iter().find_map(|(id, source)| Some((id, source.items.get(key)?)))
+    }
+
+    pub(super) fn edit(&mut self, id: &SourceId, edit: impl FnOnce(&mut Source)) {
+        if let Some(source) = self.all.get_mut(id) {
+            edit(Arc::make_mut(source));
+        }
+    }
+}
+
+impl Table for SourceTable {
+    type Row = SourceTableRow;
+
+    fn rows(&self) -> impl Iterator<Item = SourceTableRow> {
+        self.all.iter().flat_map(|(id, source)| {
+            let items = source.items.iter();
+            let items = items.map(move |(key, item)| {
+                SourceTableRow::Item(id.clone(), key.clone(), item.clone())
+            });
+            std::iter::once(SourceTableRow::Source(id.clone(), source.clone())).chain(items)
+        })
+    }
+
+    fn put_row(&mut self, row: SourceTableRow) {
+        match row {
+            SourceTableRow::Source(id, source) => drop(self.all.insert(id, source)),
+            SourceTableRow::Item(id, key, item) => {
+                self.edit(&id, |source| drop(source.items.insert(key, item)));
+            }
+        }
+    }
+
+    fn shift_times(&mut self, by: i64) {
+        change_each(&mut self.all, |source| {
+            let source = Arc::make_mut(source);
+            let until = source.suspension.iter_mut().map(|one| &mut one.until);
+            let since = source.applied.iter_mut().map(|one| &mut one.healthy_since);
+            until.chain(since).flatten().for_each(|time| *time = time.shifted(by));
+        });
+    }
+
+    fn merge_current(&mut self, now: &State, from_other_cluster: bool) {
+        let restored = self.all.clone();
+        for id in restored.keys() {
+            self.edit(id, |source| source.restore(now.sources.get(id), from_other_cluster));
+        }
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        format_list(("source", "sources"), self.of(project).into_iter().map(|(id, _)| &id.name))
+    }
+
+    fn project_removal_work(&self, project: &ProjectName) -> u64 {
+        self.of(project).iter().map(|(_, source)| source.items.len() as u64 * cost::SCAN).sum()
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        let known = self.clone();
+        for (id, _) in known.of(project) {
+            self.all.remove(id);
+        }
+    }
+
+    fn save_project(&self, project: &ProjectName, backup: &mut State) {
+        for (id, source) in self.of(project) {
+            backup.sources.all.insert(id.clone(), source.clone());
+        }
+    }
+
+    /// They are suspended, since they would undo the restore.
+    fn restore_project(&mut self, project: &ProjectName, backup: &State) {
+        let known = self.clone();
+        self.remove_project(project);
+        for (id, saved) in backup.sources.of(project) {
+            self.all.insert(id.clone(), saved.clone());
+            self.edit(id, |source| source.restore(known.get(id), true));
+        }
+    }
+}
+
+impl State {
+    /// The sources of all projects.
+    pub fn sources(&self) -> &SourceTable {
+        &self.sources
+    }
+}

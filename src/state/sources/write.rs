@@ -1,0 +1,224 @@
+//! The writes of a sync: each is the command that a caller would send, and a change of ownership.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::change::conflict;
+use crate::alerts::AlertChange;
+use crate::limits::{ENTRY_WORK_MAX, PROJECT_SOURCES_MAX, SOURCE_OWNED_MAX, SYNC_WRITES_MAX};
+use crate::model::alert::RuleFile;
+use crate::model::certificate::RawBytes;
+use crate::model::job::JobSpec;
+use crate::model::name::ProjectName;
+use crate::model::policy::Policy;
+use crate::model::source::{ItemKey, OwnedItem, SourceCommit, SourceId};
+use crate::model::variable::{Layer, VariableKey};
+use crate::policies::PolicyChange;
+use crate::variables::{VariableChange, VariableEdit};
+use crate::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, codec, cost};
+
+/// The definition of something that a source can own.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ItemContent {
+    Policy(Arc<Policy>),
+    Variable { key: VariableKey, value: RawBytes, json: bool, locked: bool },
+    Rules(Arc<RuleFile>),
+    Job(Arc<JobSpec>),
+}
+
+pub(super) fn variable_item((layer, path): &VariableKey) -> ItemKey {
+    let job = if let Layer::Job(job) = layer { Some(job.name.clone()) } else { None };
+    ItemKey::Variable(job, path.clone())
+}
+
+impl ItemContent {
+    pub fn key(&self) -> ItemKey {
+        match self {
+            Self::Policy(policy) => ItemKey::Policy(policy.name.clone()),
+            Self::Variable { key, .. } => variable_item(key),
+            Self::Rules(file) => ItemKey::Rules(file.name.clone()),
+            Self::Job(spec) => ItemKey::Job(spec.name.clone()),
+        }
+    }
+
+    fn project(&self) -> Option<&ProjectName> {
+        match self {
+            Self::Policy(policy) => policy.project.as_ref(),
+            Self::Variable { key, .. } => key.0.project(),
+            Self::Rules(file) => file.project.as_ref(),
+            Self::Job(spec) => Some(&spec.project),
+        }
+    }
+
+    pub fn digest(&self) -> u64 {
+        xxh3_64(&codec::to_bytes(self).unwrap_or_default())
+    }
+}
+
+/// One write of a sync.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ItemWrite {
+    pub key: ItemKey,
+    pub action: WriteAction,
+    /// Of the definition in the repository.
+    pub digest: u64,
+    /// See [`VariableChange::checked`].
+    pub checked: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteAction {
+    Put(ItemContent),
+    /// Owns a batch job that has ended, without starting it again.
+    Claim,
+    /// Stops a job, which keeps its volumes; removes anything else.
+    Prune,
+    Orphan,
+}
+
+impl ItemWrite {
+    pub fn put(content: ItemContent) -> Self {
+        let (key, digest) = (content.key(), content.digest());
+        Self { key, digest, action: WriteAction::Put(content), checked: None }
+    }
+
+    /// Its command; none if it only changes ownership.
+    pub fn command(&self, state: &State, id: &SourceId) -> Option<Command> {
+        let variable = |key, edit| {
+            let change =
+                VariableChange { checked: self.checked, ..VariableChange::new(key, edit, None) };
+            Command::ChangeVariable(Box::new(change))
+        };
+        let policy = |change| Command::ChangeRules(Box::new(change));
+        let live = state.item_content(id, &self.key);
+        Some(match &self.action {
+            WriteAction::Claim | WriteAction::Orphan => return None,
+            WriteAction::Put(content) => match content.clone() {
+                ItemContent::Job(spec) => Command::SubmitJob { spec, if_version: None },
+                _ if live.as_ref() == Some(content) => return None,
+                ItemContent::Policy(new) => policy(PolicyChange::Put(vec![new])),
+                ItemContent::Rules(file) => AlertChange::Put(file).into(),
+                ItemContent::Variable { key, value, json, locked } => {
+                    variable(key, VariableEdit::Put { value: value.0, json, lock: Some(locked) })
+                }
+            },
+            WriteAction::Prune => match live? {
+                ItemContent::Job(spec) => Command::StopJob { job: spec.id(), purge: false },
+                ItemContent::Policy(old) => policy(PolicyChange::Remove(old.id())),
+                ItemContent::Rules(file) => AlertChange::Remove(file.id()).into(),
+                ItemContent::Variable { key, .. } => variable(key, VariableEdit::Delete),
+            },
+        })
+    }
+}
+
+impl State {
+    /// What a source's project has under a key; a job only if it should run.
+    pub fn item_content(&self, id: &SourceId, key: &ItemKey) -> Option<ItemContent> {
+        let project = id.project.clone();
+        Some(match key {
+            ItemKey::Policy(name) => {
+                ItemContent::Policy(self.rules.get(&(Some(project), name.clone()))?.clone())
+            }
+            ItemKey::Rules(name) => {
+                ItemContent::Rules(self.alerts.file(&(Some(project), name.clone()))?.clone())
+            }
+            ItemKey::Job(name) => ItemContent::Job(
+                self.jobs.get(&id.job(name)).filter(|job| job.active())?.spec().clone(),
+            ),
+            ItemKey::Variable(job, path) => {
+                let layer =
+                    job.as_ref().map_or(Layer::Project(project), |job| Layer::Job(id.job(job)));
+                let key = (layer, path.clone());
+                let known = self.variables.get(&key)?;
+                let value = RawBytes(known.value.clone());
+                ItemContent::Variable { key, value, json: known.json, locked: known.locked }
+            }
+        })
+    }
+
+    /// Whether a source may make a write.
+    ///
+    /// # Errors
+    /// It concerns another project, or what the source does not own and can't take.
+    pub fn check_item_owner(&self, id: &SourceId, write: &ItemWrite) -> Result<(), Rejected> {
+        let key = &write.key;
+        if let WriteAction::Put(content) = &write.action
+            && (content.project() != Some(&id.project) || content.key() != *key)
+        {
+            return Err(conflict(format!("{key} is outside project {}; remove it", id.project)));
+        }
+        match self.sources.owner(&id.project, key) {
+            Some((owner, _)) if owner == id => Ok(()),
+            Some((owner, item)) if !item.orphaned => Err(conflict(format!(
+                "{key} belongs to source {owner}; remove it from one of the two"
+            ))),
+            _ if matches!(write.action, WriteAction::Prune | WriteAction::Orphan) => {
+                Err(conflict(format!("{key} no longer belongs to source {id}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Makes the first writes, until one is refused or the entry is full.
+    pub(super) fn write_items(
+        &mut self,
+        id: &SourceId,
+        commit: Option<Arc<SourceCommit>>,
+        writes: &[ItemWrite],
+    ) -> Result<Reply, Rejected> {
+        let mut count = 0;
+        for write in writes.iter().take(SYNC_WRITES_MAX) {
+            self.commit.clone_from(&commit);
+            let written = self.write_item(id, write);
+            self.commit = None;
+            match written {
+                Ok(()) => count += 1,
+                Err(rejected) if count == 0 => return Err(rejected),
+                Err(_) => break,
+            }
+            if self.work.used() >= ENTRY_WORK_MAX {
+                break;
+            }
+        }
+        Ok(Reply::Written { count })
+    }
+
+    fn write_item(&mut self, id: &SourceId, write: &ItemWrite) -> Result<(), Rejected> {
+        let key = &write.key;
+        self.work.add(cost::ROW + PROJECT_SOURCES_MAX as u64 * cost::LOOKUP);
+        self.state.check_item_owner(id, write)?;
+        let owner = self.state.sources.owner(&id.project, key).map(|(owner, _)| owner.clone());
+        let owned = self.state.sources.get(id).map_or(0, |source| source.items.len());
+        // A sync prunes last, so that it may own both sets for a moment.
+        if owner.as_ref() != Some(id) && owned >= 2 * SOURCE_OWNED_MAX {
+            let message = format!("source {id} owns too much; divide it");
+            return Err(Rejected::new(RejectedCode::TooLarge, message));
+        }
+        if let Some(command) = write.command(self.state, id) {
+            self.execute(&command)?;
+        }
+        if let Some(owner) = owner {
+            self.state.sources.edit(&owner, |source| drop(source.items.remove(key)));
+        }
+        if write.action != WriteAction::Prune {
+            let job = if let ItemKey::Job(name) = key {
+                self.state.jobs.get(&id.job(name))
+            } else {
+                None
+            };
+            let item = OwnedItem {
+                digest: write.digest,
+                version: job.map_or(0, |job| job.current().version),
+                orphaned: write.action == WriteAction::Orphan,
+                ..OwnedItem::default()
+            };
+            self.state.sources.edit(id, |source| drop(source.items.insert(key.clone(), item)));
+        }
+        Ok(())
+    }
+}
