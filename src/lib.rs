@@ -30,6 +30,7 @@ pub use orch_consensus as consensus;
 pub use orch_env::{self as env, archive, clock, fault, net, observe};
 pub use orch_git as git;
 pub use orch_network as network;
+pub use orch_overlay as overlay;
 pub use orch_rpc as rpc;
 pub use orch_series as series;
 pub use orch_server as server;

@@ -62,6 +62,7 @@ pub const PAGES: &[Page] = pages![
     "policies"
     "notifications"
     "networking"
+    "cluster-network-hosts"
     "load-balancer"
     "route-rules"
     "commands"

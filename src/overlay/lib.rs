@@ -1,1 +1,33 @@
-//! The data path of cluster networks.
+//! The data path of cluster networks: a WireGuard tunnel, routes and a packet filter.
+//!
+//! Containers are ports of one bridge whose subnet is the whole range. The bridge forwards nothing:
+//! the host answers all ARP requests and routes each packet, to another port or into the tunnel.
+//! `filter` marks what is allowed, and `routing` routes only marked packets, so that a host whose
+//! firewall rules were flushed is closed. Every call blocks, and acts in the network namespace of
+//! its thread.
+//!
+//! Never names another package of orch. Start at `Overlay`.
+
+mod types;
+mod netlink;
+mod links;
+mod routing;
+mod nftables;
+mod filter;
+mod iptables;
+mod kernel;
+mod sessions;
+mod userspace;
+mod ping;
+mod host;
+pub mod testbed;
+#[cfg(test)]
+mod tests;
+
+pub use host::{Overlay, remove, support};
+pub use ipnet::Ipv4Net;
+pub use routing::route_collisions;
+pub use types::{
+    BRIDGE, Backend, Config, MTU, Network, PathCheck, Peer, PeerStatus, PrivateKey, PublicKey,
+    Status, Topology, node_address,
+};

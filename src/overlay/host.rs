@@ -1,0 +1,285 @@
+//! Converges the host's devices, routes and rules on a topology.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ipnet::Ipv4Net;
+use rustix::thread::{CapabilitySet, capabilities};
+
+use crate::filter::{self, Ruleset};
+use crate::kernel::{self, KernelTunnel};
+use crate::netlink::context;
+use crate::types::{
+    BRIDGE, Backend, Config, MTU, Network, PathCheck, Peer, PeerStatus, PrivateKey, Status, TUNNEL,
+    Topology, node_address,
+};
+use crate::userspace::UserspaceTunnel;
+use crate::{iptables, links, ping, routing};
+
+/// Peers by block.
+pub(crate) type Peers = BTreeMap<Ipv4Net, Peer>;
+
+/// A WireGuard device.
+pub(crate) trait Tunnel: Send {
+    /// Keeps the sessions of unchanged keys, and starts handshakes with new peers.
+    fn set_peers(&mut self, peers: &Peers) -> io::Result<()>;
+    /// `set_peers` must follow.
+    fn set_key(&mut self, key: &PrivateKey) -> io::Result<()>;
+    fn status(&self) -> io::Result<Vec<PeerStatus>>;
+    /// False if it must be opened again.
+    fn is_running(&self) -> bool;
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The backend that this host can use. Creates no device or rule.
+///
+/// # Errors
+/// What the host lacks, with the remedy.
+pub fn support() -> io::Result<Backend> {
+    let lacks = |text: &str| Err(io::Error::new(io::ErrorKind::Unsupported, text));
+    if !capabilities(None)?.effective.contains(CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW) {
+        return lacks("the agent lacks CAP_NET_ADMIN or CAP_NET_RAW; run it as root");
+    }
+    if filter::fingerprint().is_err() {
+        return lacks("the kernel has no nftables; load the module nf_tables");
+    }
+    if !iptables::is_installed() {
+        return lacks("iptables was not found; install it where the agent runs");
+    }
+    if kernel::family().is_ok() {
+        return Ok(Backend::Kernel);
+    }
+    match std::fs::File::options().read(true).write(true).open("/dev/net/tun") {
+        Ok(_) => Ok(Backend::Userspace),
+        Err(_) => lacks("the host has no WireGuard and no /dev/net/tun; load the module wireguard"),
+    }
+}
+
+/// Removes the tunnel, routes and rules, also those of an earlier process. Drop the `Overlay` first.
+pub fn remove() -> io::Result<()> {
+    let _claim = claim()?;
+    links::delete(TUNNEL)?;
+    // Containers that are left must not become reachable without the filter.
+    for port in links::ports()? {
+        links::delete(&port.name)?;
+    }
+    iptables::remove()?;
+    filter::remove()?;
+    routing::remove()
+}
+
+/// Locks the network namespace, with an abstract socket.
+fn claim() -> io::Result<UnixDatagram> {
+    UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(TUNNEL)?)
+        .map_err(context("another agent on this host uses cluster networks"))
+}
+
+/// The data path of this node. Dropping it leaves devices and rules for the next process.
+pub struct Overlay {
+    range: Ipv4Net,
+    block: Ipv4Net,
+    host: Mutex<HostState>,
+    _claim: UnixDatagram,
+}
+
+struct HostState {
+    config: Config,
+    /// With the index of its device.
+    tunnel: Option<(u32, Box<dyn Tunnel>)>,
+    mtu: u32,
+    peers: Peers,
+    networks: Vec<Network>,
+    /// The filter in the kernel.
+    installed: Option<(Ruleset, filter::Fingerprint)>,
+}
+
+impl std::fmt::Debug for Overlay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Overlay({})", self.block)
+    }
+}
+
+impl Overlay {
+    /// Creates the data path, or adopts that of an earlier process without interrupting it.
+    pub fn start(config: Config, topology: &Topology) -> io::Result<Self> {
+        let (range, block) = (config.range, config.block);
+        if !range.contains(&block) || block.prefix_len() > 30 {
+            return Err(io::Error::other(format!("{block} is not a valid block of {range}")));
+        }
+        let claim = claim()?;
+        if let Some(route) = routing::route_collisions(range)?.first() {
+            return Err(io::Error::other(format!(
+                "the range {range} collides with the host's route {route}; use another range"
+            )));
+        }
+        let (peers, networks) = (usable_peers(&config, topology), topology.networks.clone());
+        let mut host =
+            HostState { config, tunnel: None, mtu: MTU, peers, networks, installed: None };
+        host.repair()?;
+        Ok(Self { range, block, host: Mutex::new(host), _claim: claim })
+    }
+
+    /// The addresses of the whole cluster.
+    pub fn range(&self) -> Ipv4Net {
+        self.range
+    }
+
+    /// The addresses of this node.
+    pub fn block(&self) -> Ipv4Net {
+        self.block
+    }
+
+    /// Replaces the topology. Open connections that it no longer allows pass no more packets.
+    pub fn apply(&self, topology: &Topology) -> io::Result<()> {
+        let host = &mut *lock(&self.host);
+        let peers = usable_peers(&host.config, topology);
+        let changed = peers.values().filter(|peer| host.peers.get(&peer.block) != Some(peer));
+        let mtu = routing::tunnel_mtu(changed);
+        host.peers = peers;
+        host.networks.clone_from(&topology.networks);
+        match &mut host.tunnel {
+            Some((_, tunnel)) if mtu >= host.mtu => {
+                tunnel.set_peers(&host.peers)?;
+                host.update_filter()
+            }
+            _ => host.repair(),
+        }
+    }
+
+    /// Binds the bridge port of the running container with that MAC address to `address`. The
+    /// binding is stored in the port, so that it outlives this process and ends with the container.
+    pub fn attach(&self, address: Ipv4Addr, mac: &str) -> io::Result<()> {
+        if !self.block.contains(&address) || address == node_address(self.block) {
+            return Err(io::Error::other(format!(
+                "{address} is not for replicas of {}",
+                self.block
+            )));
+        }
+        let mut host = lock(&self.host);
+        links::bind(address, mac).map_err(context("can't bind the container's interface"))?;
+        host.update_filter()
+    }
+
+    /// Restores what other programs have removed, and follows the MTU of the host's routes. Call it
+    /// every few seconds, and when the bridge was created.
+    pub fn repair(&self) -> io::Result<()> {
+        lock(&self.host).repair()
+    }
+
+    /// Switches to a key that the peers have as `next_key`.
+    pub fn rotate(&self, key: PrivateKey) -> io::Result<()> {
+        let host = &mut *lock(&self.host);
+        if let Some((_, tunnel)) = &mut host.tunnel {
+            tunnel.set_key(&key)?;
+        }
+        host.config.key = key;
+        match &mut host.tunnel {
+            Some((_, tunnel)) => tunnel.set_peers(&host.peers),
+            None => host.repair(),
+        }
+    }
+
+    /// The state of the tunnel.
+    pub fn status(&self) -> io::Result<Status> {
+        let host = lock(&self.host);
+        let (_, tunnel) = host.tunnel.as_ref().ok_or(io::ErrorKind::NetworkDown)?;
+        Ok(Status { backend: host.config.backend, mtu: host.mtu, peers: tunnel.status()? })
+    }
+
+    /// Tests the path to the peer with that block, within 5 s. Checks may run side by side.
+    pub fn check(&self, block: Ipv4Net) -> io::Result<PathCheck> {
+        let (peer, mtu) = {
+            let host = lock(&self.host);
+            (host.peers.get(&block).cloned(), host.mtu)
+        };
+        let Some(peer) = peer else { return Ok(PathCheck::UnknownPeer) };
+        let result = ping::check(node_address(block), mtu)?;
+        let is_known = |status: &PeerStatus| {
+            status.has_handshake && (status.key == peer.key || Some(status.key) == peer.next_key)
+        };
+        if result == PathCheck::NoReply && !self.status()?.peers.iter().any(is_known) {
+            return Ok(PathCheck::NoHandshake);
+        }
+        Ok(result)
+    }
+}
+
+/// Leaves out this node, and peers whose endpoint would be routed into the tunnel itself.
+fn usable_peers(config: &Config, topology: &Topology) -> Peers {
+    let usable = topology.peers.iter().filter(|peer| {
+        peer.block != config.block && !routing::is_inside(config.range, peer.endpoint)
+    });
+    usable.map(|peer| (peer.block, peer.clone())).collect()
+}
+
+impl HostState {
+    fn repair(&mut self) -> io::Result<()> {
+        if let Some((_, rules)) = &self.installed
+            && filter::fingerprint()? != *rules
+        {
+            tracing::info!("restoring the firewall rules of cluster networks");
+            self.installed = None;
+        }
+        self.update_filter()?;
+        let device = links::find(TUNNEL)?.map(|link| link.index);
+        self.tunnel.take_if(|(index, tunnel)| device != Some(*index) || !tunnel.is_running());
+        let (index, tunnel) = match &mut self.tunnel {
+            Some(open) => open,
+            closed => closed.insert(open_tunnel(&self.config)?),
+        };
+        self.mtu = routing::tunnel_mtu(self.peers.values());
+        let bridge = links::find(BRIDGE)?.map(|link| link.index);
+        // The kernel's WireGuard binds its port when the device comes up.
+        links::configure_tunnel(*index, self.mtu).map_err(context(format!(
+            "can't bring up {TUNNEL} on UDP port {}",
+            self.config.port
+        )))?;
+        bridge.map_or(Ok(()), links::configure_bridge).map_err(context(BRIDGE))?;
+        routing::install(&self.config, *index, bridge).map_err(context("can't add routes"))?;
+        tunnel.set_peers(&self.peers)?;
+        bridge.map_or(Ok(()), |_| iptables::install())
+    }
+
+    fn update_filter(&mut self) -> io::Result<()> {
+        let wanted = Ruleset {
+            range: self.config.range,
+            block: self.config.block,
+            networks: self.networks.clone(),
+            bindings: links::ports()?.iter().filter_map(links::Link::binding).collect(),
+        };
+        if self.installed.as_ref().is_none_or(|(installed, _)| *installed != wanted) {
+            let rules = wanted.install().map_err(context("can't add nftables rules"))?;
+            self.installed = Some((wanted, rules));
+        }
+        Ok(())
+    }
+}
+
+fn open_tunnel(config: &Config) -> io::Result<(u32, Box<dyn Tunnel>)> {
+    if let Some(link) = links::find(TUNNEL)?
+        && link.alias != describe(config)
+    {
+        links::delete(TUNNEL)?;
+        routing::remove()?;
+    }
+    let failed = context(format!("can't open {TUNNEL} on UDP port {}", config.port));
+    let tunnel: Box<dyn Tunnel> = match config.backend {
+        Backend::Kernel => Box::new(KernelTunnel::open(config).map_err(failed)?),
+        Backend::Userspace => Box::new(UserspaceTunnel::open(config).map_err(failed)?),
+    };
+    let index = links::index(TUNNEL)?;
+    links::set_alias(index, &describe(config))?;
+    Ok((index, tunnel))
+}
+
+/// The settings that an existing device can't change.
+fn describe(config: &Config) -> String {
+    format!("{} of {}, {:?}", config.block, config.range, config.backend)
+}

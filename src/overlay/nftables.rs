@@ -1,0 +1,212 @@
+//! Encodes tables, sets and rules of nftables. Attribute numbers are those of `nf_tables.h`; the
+//! comments name them in order.
+
+use std::io;
+
+use ipnet::Ipv4Net;
+use rustix::io::Errno;
+use rustix::net::netlink::NETFILTER;
+
+use crate::netlink::{self, Attributes, NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP, Payload, attrs};
+
+const TABLE: &str = "orch";
+pub(crate) const NFPROTO_IPV4: u8 = 2;
+pub(crate) const NFPROTO_BRIDGE: u8 = 7;
+const NFNL_MSG_BATCH_BEGIN: u16 = 16;
+const NFNL_MSG_BATCH_END: u16 = 17;
+const NFT_MSG_NEWTABLE: u16 = 0xa00;
+const NFT_MSG_GETTABLE: u16 = 0xa01;
+const NFT_MSG_DELTABLE: u16 = 0xa02;
+const NFT_MSG_NEWCHAIN: u16 = 0xa03;
+const NFT_MSG_NEWRULE: u16 = 0xa06;
+const NFT_MSG_GETRULE: u16 = 0xa07;
+const NFT_MSG_NEWSET: u16 = 0xa09;
+const NFT_MSG_NEWSETELEM: u16 = 0xa0c;
+pub(crate) const TYPE_IFNAME: u32 = 41;
+const NFTA_TABLE_HANDLE: u16 = 4;
+const NFTA_LIST_ELEM: u16 = 1;
+/// `NFT_REG32_00`.
+const REGISTER: u32 = 8;
+const NFT_META_MARK: u32 = 3;
+
+/// A value of a packet.
+#[derive(Clone, Copy)]
+pub(crate) enum Field {
+    Meta(u32),
+    DeviceName(u32),
+    Conntrack(u32),
+    Header { layer: u32, offset: u32, len: u32 },
+}
+
+fn data(value: &[u8]) -> Payload {
+    attrs().bytes(1, value)
+}
+
+/// The expressions of a rule.
+pub(crate) struct Rule(Payload);
+
+pub(crate) fn rule() -> Rule {
+    Rule(attrs())
+}
+
+impl Rule {
+    fn push(self, name: &str, arguments: Payload) -> Self {
+        Self(self.0.nest(NFTA_LIST_ELEM, attrs().text(1, name).nest(2, arguments)))
+    }
+
+    /// Concatenates the fields in consecutive registers.
+    fn load(mut self, fields: &[Field]) -> Self {
+        let mut register = REGISTER;
+        for field in fields {
+            let to = attrs().be32(1, register);
+            register += 1;
+            self = match *field {
+                Field::Meta(key) => self.push("meta", to.be32(2, key)),
+                Field::DeviceName(key) => {
+                    register += 3;
+                    self.push("meta", to.be32(2, key))
+                }
+                Field::Conntrack(key) => self.push("ct", to.be32(2, key)),
+                Field::Header { layer, offset, len } => {
+                    register += (len - 1) / 4;
+                    self.push("payload", to.be32(2, layer).be32(3, offset).be32(4, len))
+                }
+            };
+        }
+        self
+    }
+
+    fn compare(self, differs: bool, value: &[u8]) -> Self {
+        // SREG, OP, DATA
+        self.push("cmp", attrs().be32(1, REGISTER).be32(2, differs.into()).nest(3, data(value)))
+    }
+
+    fn bitwise(self, mask: [u8; 4], xor: [u8; 4]) -> Self {
+        // SREG, DREG, LEN, MASK, XOR
+        let registers = attrs().be32(1, REGISTER).be32(2, REGISTER).be32(3, 4);
+        self.push("bitwise", registers.nest(4, data(&mask)).nest(5, data(&xor)))
+    }
+
+    pub(crate) fn is(self, field: Field, value: &[u8]) -> Self {
+        self.load(&[field]).compare(false, value)
+    }
+
+    pub(crate) fn has_bit(self, field: Field, bit: u32) -> Self {
+        self.load(&[field]).bitwise(bit.to_ne_bytes(), [0; 4]).compare(true, &[0; 4])
+    }
+
+    pub(crate) fn within(self, field: Field, net: Ipv4Net) -> Self {
+        let masked = self.load(&[field]).bitwise(net.netmask().octets(), [0; 4]);
+        masked.compare(false, &net.network().octets())
+    }
+
+    pub(crate) fn in_set(self, fields: &[Field], set: &str) -> Self {
+        self.load(fields).push("lookup", attrs().text(1, set).be32(2, REGISTER))
+    }
+
+    pub(crate) fn mark(self, bit: u32) -> Self {
+        self.load(&[Field::Meta(NFT_META_MARK)])
+            .bitwise((!bit).to_ne_bytes(), bit.to_ne_bytes())
+            .push("meta", attrs().be32(2, NFT_META_MARK).be32(3, REGISTER))
+    }
+
+    fn verdict(self, verdict: Payload) -> Self {
+        // DREG, DATA with VERDICT
+        self.push("immediate", attrs().be32(1, 0).nest(2, attrs().nest(2, verdict)))
+    }
+
+    pub(crate) fn accept(self) -> Self {
+        self.verdict(attrs().be32(1, 1))
+    }
+
+    pub(crate) fn deny(self) -> Self {
+        self.verdict(attrs().be32(1, 0))
+    }
+
+    pub(crate) fn goto(self, chain: &str) -> Self {
+        self.verdict(attrs().be32(1, (-4_i32).cast_unsigned()).text(2, chain))
+    }
+}
+
+/// An atomic change of orch's tables.
+#[derive(Default)]
+pub(crate) struct Transaction {
+    messages: Vec<u8>,
+    family: u8,
+    sets: u32,
+    rules: usize,
+}
+
+/// An `nfgenmsg` and the table, which is attribute 1 of every message.
+fn header(family: u8) -> Payload {
+    Payload(vec![family, 0, 0, 0]).text(1, TABLE)
+}
+
+impl Transaction {
+    /// Deletes the table, if it exists.
+    pub(crate) fn delete_table(&mut self, family: u8) {
+        self.messages.extend(header(family).message(NFT_MSG_NEWTABLE, NLM_F_CREATE));
+        self.messages.extend(header(family).message(NFT_MSG_DELTABLE, 0));
+    }
+
+    /// Replaces the table with an empty one, which the next calls fill.
+    pub(crate) fn table(&mut self, family: u8) {
+        self.delete_table(family);
+        self.family = family;
+        self.messages.extend(header(family).message(NFT_MSG_NEWTABLE, NLM_F_CREATE));
+    }
+
+    /// `key_type` is only for `nft list`.
+    pub(crate) fn set(&mut self, name: &str, (key_type, key_len): (u32, usize), keys: &[u8]) {
+        self.sets += 1;
+        let named = header(self.family).text(2, name);
+        // KEY_TYPE, KEY_LEN, ID; DESC with SIZE, for a hash table that need not grow
+        let set = named.clone().be32(4, key_type).be32(5, key_len as u32).be32(10, self.sets);
+        let mut set = set.nest(9, attrs().be32(1, (keys.len() / key_len) as u32 + 1));
+        if key_type == TYPE_IFNAME {
+            // USERDATA: keys are in the host's byte order.
+            set = set.bytes(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat());
+        }
+        self.messages.extend(set.message(NFT_MSG_NEWSET, NLM_F_CREATE));
+        for chunk in keys.chunks(1024 * key_len) {
+            let list = chunk
+                .chunks(key_len)
+                .fold(attrs(), |list, key| list.nest(NFTA_LIST_ELEM, attrs().nest(1, data(key))));
+            self.messages
+                .extend(named.clone().nest(3, list).message(NFT_MSG_NEWSETELEM, NLM_F_CREATE));
+        }
+    }
+
+    /// `hook` has the number and priority of a base chain.
+    pub(crate) fn chain(&mut self, name: &str, hook: Option<(u32, i32)>, rules: Vec<Rule>) {
+        let mut chain = header(self.family).text(3, name);
+        if let Some((hook, priority)) = hook {
+            let hook = attrs().be32(1, hook).be32(2, priority.cast_unsigned());
+            chain = chain.nest(4, hook).text(7, "filter");
+        }
+        self.messages.extend(chain.message(NFT_MSG_NEWCHAIN, NLM_F_CREATE));
+        self.rules += rules.len();
+        for Rule(expressions) in rules {
+            let rule = header(self.family).text(2, name).nest(4, expressions);
+            self.messages.extend(rule.message(NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND));
+        }
+    }
+
+    /// Returns the number of rules.
+    pub(crate) fn commit(self) -> io::Result<usize> {
+        // With `NFNL_SUBSYS_NFTABLES`.
+        let edge = |kind| Payload(vec![0, 0, 0, 10]).message(kind, 0);
+        let batch = [edge(NFNL_MSG_BATCH_BEGIN), self.messages, edge(NFNL_MSG_BATCH_END)];
+        netlink::transaction(&batch.concat()).map(|()| self.rules)
+    }
+}
+
+pub(crate) fn table_handle(family: u8) -> io::Result<Option<[u8; 8]>> {
+    let replies = netlink::request(Some(NETFILTER), NFT_MSG_GETTABLE, 0, &header(family));
+    let replies = netlink::ignore(Errno::NOENT, replies)?;
+    Ok(replies.first().and_then(|reply| Attributes::after(4, reply).array(NFTA_TABLE_HANDLE)))
+}
+
+pub(crate) fn count_rules(family: u8) -> io::Result<usize> {
+    Ok(netlink::request(Some(NETFILTER), NFT_MSG_GETRULE, NLM_F_DUMP, &header(family))?.len())
+}

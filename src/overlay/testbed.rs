@@ -1,0 +1,204 @@
+//! Two hosts in anonymous network namespaces, for `orch bench network` and tests. Changes nothing
+//! in the caller's namespace.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::Ipv4Addr;
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use ipnet::Ipv4Net;
+use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
+
+use crate::host::Overlay;
+use crate::links::{self, IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_MTU};
+use crate::netlink::attrs;
+use crate::routing::add_address;
+use crate::types::{BRIDGE, Backend, Config, MTU, Peer, PrivateKey, Topology, node_address};
+
+const IFLA_NET_NS_FD: u16 = 28;
+const IFLA_INFO_DATA: u16 = 2;
+const VETH_INFO_PEER: u16 = 1;
+pub(crate) const RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 80, 0, 0), 16);
+const PORT: u16 = 7402;
+
+/// A network namespace, which ends with its last user.
+pub struct Namespace(File);
+
+fn on_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| scope.spawn(work).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+impl Namespace {
+    fn new() -> io::Result<Self> {
+        on_thread(|| {
+            #[expect(deprecated, reason = "only unsharing the file table is unsound")]
+            rustix::thread::unshare(UnshareFlags::NEWNET)?;
+            links::change(&links::up(links::index("lo")?))?;
+            File::open("/proc/thread-self/ns/net").map(Self)
+        })
+    }
+
+    /// Runs `work` inside. Its sockets, threads and processes stay there.
+    pub fn enter<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        on_thread(|| {
+            move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?;
+            work()
+        })
+    }
+
+    /// Creates a veth from the thread's namespace to `eth0` of this one.
+    fn connect(&self, name: &str, mac: [u8; 6]) -> io::Result<()> {
+        let peer = links::header(0).text(IFLA_IFNAME, "eth0").bytes(IFLA_ADDRESS, &mac);
+        let peer = peer.u32(IFLA_NET_NS_FD, self.0.as_raw_fd().cast_unsigned());
+        links::create(
+            name,
+            "veth",
+            attrs().nest(IFLA_INFO_DATA, attrs().nest(VETH_INFO_PEER, peer)),
+        )
+    }
+}
+
+fn bring_up(name: &str, address: Ipv4Addr, mtu: u32) -> io::Result<()> {
+    let index = links::index(name)?;
+    links::change(&links::up(index).u32(IFLA_MTU, mtu))?;
+    add_address(index, address, RANGE.prefix_len())
+}
+
+/// One of the two hosts.
+pub struct TestHost {
+    pub namespace: Namespace,
+    /// On the veth between the hosts.
+    pub address: Ipv4Addr,
+    pub config: Config,
+}
+
+impl TestHost {
+    /// Two hosts with a veth between them.
+    pub fn pair(backend: Backend) -> io::Result<[Self; 2]> {
+        let host = |number| -> io::Result<Self> {
+            let block = Ipv4Net::new_assert(Ipv4Addr::new(10, 80, number, 0), 24);
+            Ok(Self {
+                namespace: Namespace::new()?,
+                address: Ipv4Addr::new(10, 77, 0, number),
+                config: Config {
+                    range: RANGE,
+                    block,
+                    port: PORT,
+                    key: PrivateKey::generate()?,
+                    backend,
+                },
+            })
+        };
+        let hosts = [host(1)?, host(2)?];
+        hosts[0].namespace.enter(|| hosts[1].namespace.connect("eth0", [2, 0, 0, 0, 0, 2]))?;
+        for host in &hosts {
+            host.namespace.enter(|| bring_up("eth0", host.address, 1500))?;
+        }
+        Ok(hosts)
+    }
+
+    /// Its entry in a topology.
+    pub fn peer(&self) -> Peer {
+        let endpoint = (self.address, PORT).into();
+        Peer { key: self.config.key.public(), next_key: None, endpoint, block: self.config.block }
+    }
+
+    /// The address of its block that ends with `number`.
+    pub fn replica(&self, number: u8) -> Ipv4Addr {
+        self.config.block.network() | Ipv4Addr::new(0, 0, 0, number)
+    }
+
+    /// Creates the bridge as an engine does, and starts the data path.
+    pub fn start(&self, topology: &Topology) -> io::Result<Overlay> {
+        self.namespace.enter(|| {
+            links::create(BRIDGE, "bridge", attrs())?;
+            links::change(&links::header(links::index(BRIDGE)?).bytes(IFLA_ADDRESS, &[2; 6]))?;
+            bring_up(BRIDGE, node_address(self.config.block), MTU)?;
+            Overlay::start(self.config.clone(), topology)
+        })
+    }
+
+    /// A namespace on the bridge, with the address `replica(number)`.
+    pub fn container(&self, overlay: &Overlay, number: u8) -> io::Result<Namespace> {
+        let container = self.unbound_container(number)?;
+        let mac = format!("02:00:00:00:01:{number:02x}");
+        self.namespace.enter(|| overlay.attach(self.replica(number), &mac))?;
+        Ok(container)
+    }
+
+    pub(crate) fn unbound_container(&self, number: u8) -> io::Result<Namespace> {
+        let (container, name) = (Namespace::new()?, format!("veth{number}"));
+        self.namespace.enter(|| {
+            container.connect(&name, [2, 0, 0, 0, 1, number])?;
+            links::change(&links::up(links::index(&name)?).u32(IFLA_MASTER, links::index(BRIDGE)?))
+        })?;
+        container.enter(|| bring_up("eth0", self.replica(number), MTU))?;
+        Ok(container)
+    }
+
+    /// Runs wireguard-go in place of orch, with the node's address. None if it is not installed.
+    pub fn wireguard_go(&self, peer: &Peer) -> io::Result<Option<WireguardGo>> {
+        // All namespaces share the directory of control sockets.
+        let name = format!("orch{}", self.namespace.0.metadata()?.ino());
+        self.namespace.enter(|| {
+            let mut command = Command::new("wireguard-go");
+            let child = match command
+                .args(["-f", &name])
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+            {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+                child => child?,
+            };
+            let process = WireguardGo { child, socket: format!("/var/run/wireguard/{name}.sock") };
+            let control = (0..500).find_map(|_| {
+                thread::sleep(Duration::from_millis(20));
+                UnixStream::connect(&process.socket).ok()
+            });
+            let mut control =
+                control.ok_or_else(|| io::Error::other("wireguard-go did not start"))?;
+            let (private, public) =
+                (hex::encode(self.config.key.to_bytes()), hex::encode(peer.key));
+            write!(
+                control,
+                "set=1\nprivate_key={private}\nlisten_port={PORT}\npublic_key={public}\n"
+            )?;
+            write!(control, "endpoint={}\nallowed_ip={}\n\n", peer.endpoint, peer.block)?;
+            let mut reply = String::new();
+            BufReader::new(control).read_line(&mut reply)?;
+            if reply.trim() != "errno=0" {
+                return Err(io::Error::other(format!("wireguard-go: {}", reply.trim())));
+            }
+            bring_up(&name, node_address(self.config.block), MTU)?;
+            Ok(Some(process))
+        })
+    }
+}
+
+/// A running wireguard-go; killed when dropped.
+pub struct WireguardGo {
+    child: Child,
+    socket: String,
+}
+
+impl WireguardGo {
+    /// Its process ID.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+}
+
+impl Drop for WireguardGo {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        let _ = std::fs::remove_file(&self.socket);
+    }
+}

@@ -1,0 +1,141 @@
+//! The settings, topology and status of a node's data path.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+use std::{fmt, io};
+
+use boringtun::x25519;
+use ipnet::Ipv4Net;
+use ring::rand::{SecureRandom as _, SystemRandom};
+
+/// The containers' bridge, which the engine creates.
+pub const BRIDGE: &str = "orchnet-br";
+pub(crate) const TUNNEL: &str = "orchnet-wg";
+/// The MTU of containers, and the tunnel's largest.
+pub const MTU: u32 = 1420;
+/// The bit of a packet's mark that says that the filter has allowed it.
+pub(crate) const MARK: u32 = 0x1000;
+
+/// A node's Curve25519 public key.
+pub type PublicKey = [u8; 32];
+
+/// A node's private key.
+#[derive(Clone)]
+pub struct PrivateKey(pub(crate) x25519::StaticSecret);
+
+impl PrivateKey {
+    /// A random key.
+    pub fn generate() -> io::Result<Self> {
+        let mut bytes = [0; 32];
+        SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("no random numbers"))?;
+        Ok(Self::from_bytes(bytes))
+    }
+
+    /// The key of a key file.
+    pub fn from_bytes(bytes: [u8; 32]) -> Self {
+        Self(bytes.into())
+    }
+
+    /// The bytes for a key file.
+    pub fn to_bytes(&self) -> [u8; 32] {
+        self.0.to_bytes()
+    }
+
+    /// The key that peers need.
+    pub fn public(&self) -> PublicKey {
+        x25519::PublicKey::from(&self.0).to_bytes()
+    }
+}
+
+impl fmt::Debug for PrivateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PrivateKey")
+    }
+}
+
+/// The implementation of WireGuard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Backend {
+    Kernel,
+    Userspace,
+}
+
+/// The settings of a node.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// The addresses of the whole cluster.
+    pub range: Ipv4Net,
+    /// The node's part of the range.
+    pub block: Ipv4Net,
+    /// The UDP port.
+    pub port: u16,
+    pub key: PrivateKey,
+    /// What `support` returned.
+    pub backend: Backend,
+}
+
+/// The node's own address: `.1` of its block.
+pub fn node_address(block: Ipv4Net) -> Ipv4Addr {
+    Ipv4Addr::from_bits(block.network().to_bits() | 1)
+}
+
+/// A node's part of the cluster networks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Topology {
+    pub peers: Vec<Peer>,
+    pub networks: Vec<Network>,
+}
+
+/// Another node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Peer {
+    pub key: PublicKey,
+    /// Replaces `key` as soon as the peer uses it.
+    pub next_key: Option<PublicKey>,
+    pub endpoint: SocketAddr,
+    pub block: Ipv4Net,
+}
+
+/// The addresses of a network. Both the sender's and the receiver's node check them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Network {
+    /// They reach each other.
+    pub members: BTreeSet<Ipv4Addr>,
+    /// They open connections to members: allowed replicas, and the `node_address` of proxies. A
+    /// node always reaches its own containers.
+    pub callers: BTreeSet<Ipv4Addr>,
+}
+
+/// The state of the tunnel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Status {
+    pub backend: Backend,
+    pub mtu: u32,
+    pub peers: Vec<PeerStatus>,
+}
+
+/// The session with one key of a peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerStatus {
+    pub key: PublicKey,
+    /// Whether a handshake has succeeded.
+    pub has_handshake: bool,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+}
+
+/// The result of testing the path to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PathCheck {
+    /// Packets of `mtu` bytes pass.
+    Ok { round_trip: Duration, mtu: u32 },
+    /// The topology has no such peer.
+    UnknownPeer,
+    /// The UDP port is blocked, or the peer is down or lacks this node's key.
+    NoHandshake,
+    /// The path has failed since the last handshake, or the peer's firewall drops ICMP.
+    NoReply,
+    /// The path drops packets that have more than `largest` bytes inside the tunnel.
+    LargePacketsLost { largest: u32, mtu: u32 },
+}
