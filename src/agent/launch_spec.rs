@@ -2,7 +2,7 @@
 //! environment.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,8 @@ pub struct PublishedPort {
     pub protocol: Protocol,
     /// The address of the host on which it is published; none: that of the agent.
     pub address: Option<IpAddr>,
+    /// The allocation's address, if the port is reached only there, and not on the host.
+    pub cluster_address: Option<Ipv4Addr>,
 }
 
 impl PublishedPort {
@@ -113,6 +115,8 @@ pub struct LaunchSpec {
     pub ports: Vec<PublishedPort>,
     /// The address on which they are published.
     pub bind_address: IpAddr,
+    /// The address of its container on cluster networks.
+    pub cluster_address: Option<Ipv4Addr>,
     /// The numbers of its GPUs.
     pub gpus: Vec<u32>,
     /// The resolver of its container; none: the engine's.
@@ -212,6 +216,7 @@ impl LaunchSpec {
             generation: assignment.grant.generation,
             job: assignment.spec.id(),
             index: assignment.index,
+            cluster_address: assignment.grant.address.filter(|_| spec.has_cluster_network()),
             spec,
             environment: BTreeMap::new(),
             ports,
@@ -260,7 +265,7 @@ impl LaunchSpec {
     /// The ports that its start opens on the host: none in the network of another task.
     pub(super) fn opened_ports(&self) -> impl Iterator<Item = &PublishedPort> {
         let all = self.ports.iter().chain(&self.shared_ports);
-        all.filter(|_| self.spec.options.network_of.is_none())
+        all.filter(|port| self.spec.options.network_of.is_none() && port.cluster_address.is_none())
     }
 }
 
@@ -277,6 +282,10 @@ pub(super) fn published_ports(assignment: &Assignment, spec: &TaskSpec) -> Vec<P
                 chosen: port.host.is_none(),
                 protocol: port.protocol,
                 address: spec.options.addresses.get(&port.name).copied(),
+                cluster_address: assignment
+                    .grant
+                    .address
+                    .filter(|_| assignment.spec.is_cluster_port(port)),
             })
         })
         .collect()
@@ -320,7 +329,9 @@ fn environment(
             set("PORT", inside.to_string());
         }
         set(&format!("PORT_{name}"), inside.to_string());
-        set(&format!("HOST_PORT_{name}"), port.host.to_string());
+        if port.cluster_address.is_none() {
+            set(&format!("HOST_PORT_{name}"), port.host.to_string());
+        }
     }
     if order.spec.legacy_environment == Some(LegacyEnvironment::Marathon) {
         // Many programs take HOST as the address to listen on, so only tasks from Marathon get it.

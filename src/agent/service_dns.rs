@@ -13,6 +13,7 @@ use super::launch_spec::{ContainerResolver, LaunchSpec};
 use super::store::AgentStore;
 use crate::env::Env;
 use crate::model::agent::{Config, DOMAIN, DnsListen};
+use crate::model::cluster_network::AddressBlock;
 use crate::model::job::NetworkMode;
 use crate::model::node::NodeSpec;
 use crate::network::dns::{Dns, search_domains};
@@ -90,7 +91,12 @@ pub(super) fn resolver(dns: Option<&Dns>, order: &LaunchSpec) -> Option<Containe
     {
         return None;
     }
-    let address = dns?.container_address()?;
+    let dns = dns?;
+    // A member is recognized by the source of its queries.
+    let address = match order.cluster_address {
+        Some(own) => IpAddr::V4(AddressBlock::of(own).node_address()),
+        None => dns.container_address()?,
+    };
     let mut search = options.dns_search.clone();
     if search.is_empty() {
         search.push(format!("{}.{DOMAIN}", order.job.project));

@@ -117,6 +117,9 @@ async fn address(
                 return Err(SessionFailure("refused", text));
             }
             running(view)?;
+            if let Some(address) = port.cluster_address {
+                return Ok(SocketAddr::from((address, port.inside)));
+            }
             let address = port.address_on(view.bind_address);
             return Ok(SocketAddr::new(reachable(address), port.host));
         }

@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::anonymous::AnonymousVolumes;
 use super::cgroups;
 use super::client::Client as Engine;
+use super::cluster_network::ClusterMember;
 use super::config_files::{self, ConfigFiles};
 use super::engine::{
     LABEL_ALLOC, LABEL_CLUSTER, LABEL_GENERATION, LABEL_JOB, LABEL_NODE, LABEL_TASK, error,
@@ -41,7 +42,7 @@ pub(super) async fn start(
     engine: &Engine,
     order: &LaunchSpec,
     allowed: &HostAccess,
-    networks: &SharedNetworks,
+    (networks, member): (&SharedNetworks, Option<&ClusterMember>),
     config: &ConfigFiles,
     anonymous: &AnonymousVolumes,
 ) -> Result<String, RuntimeError> {
@@ -60,7 +61,7 @@ pub(super) async fn start(
     anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
     let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
-    let (joined, turn) = networks.prepare(engine, order).await?;
+    let (joined, turn) = networks.prepare(engine, order, member).await?;
     let mut joined = joined.into_iter();
     if let Some((network, settings)) = joined.next() {
         let host = body.host_config.get_or_insert_default();
@@ -102,7 +103,7 @@ pub(super) async fn start(
         let _ = remove(engine, &id, with_volumes).await;
         return Err(failed);
     }
-    match engine.start_container(&id, None).await.map_err(error) {
+    match start_existing(engine, &id, member).await {
         Ok(()) => {
             cgroups::check_weight(engine, &id, &order.spec).await;
             Ok(id)
@@ -121,6 +122,19 @@ pub(super) async fn start(
                 other => other,
             })
         }
+    }
+}
+
+/// Starts a container, and opens its address on cluster networks.
+pub(super) async fn start_existing(
+    engine: &Engine,
+    id: &str,
+    member: Option<&ClusterMember>,
+) -> Result<(), RuntimeError> {
+    engine.start_container(id, None).await.map_err(error)?;
+    match member {
+        Some(member) => member.attach(engine, id).await,
+        None => Ok(()),
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 use super::anonymous::AnonymousVolumes;
 use super::client::Client;
+use super::cluster_network::CLUSTER;
 use super::config_files::ConfigFiles;
 use super::credentials::NodeCredentials;
 use super::networks::{self, SharedNetworks};
@@ -245,7 +246,9 @@ impl Runtime for Docker {
             self.networks.remove_unused(&self.engine, owner).await;
             self.files.remove_unused(&self.engine, owner).await;
             let list = self.list_sized(owner, false).await?;
-            Ok(list.into_iter().map(|(found, _)| found).chain(self.warm.list(owner)).collect())
+            let list: Vec<ListedTask> = list.into_iter().map(|(found, _)| found).collect();
+            self.attach_listed(&list).await;
+            Ok(list.into_iter().chain(self.warm.list(owner)).collect())
         }
         .boxed()
     }
@@ -360,11 +363,15 @@ impl Runtime for Docker {
             return self.start_warm(order, step).boxed();
         }
         async move {
+            let member = self.cluster_member(order).await?;
             if let Some(handle) = reuse
                 && create::has_same_paths(&self.engine, handle, order, &self.settings.allowed)
                     .await?
             {
-                match self.engine.start_container(handle, None).await.map_err(error) {
+                if let Some(member) = &member {
+                    member.configure_bridge().await?;
+                }
+                match create::start_existing(&self.engine, handle, member.as_ref()).await {
                     Ok(()) => return Ok(handle.to_owned()),
                     Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
                     // The container does not exist any more, or can't be reused.
@@ -372,9 +379,9 @@ impl Runtime for Docker {
                 }
             }
             let (engine, allowed) = (&self.engine, &self.settings.allowed);
+            let networks = (&*self.networks, member.as_ref());
             let started =
-                create::start(engine, order, allowed, &self.networks, &self.files, &self.anonymous)
-                    .await;
+                create::start(engine, order, allowed, networks, &self.files, &self.anonymous).await;
             if !order.spec.options.networks.is_empty() {
                 self.publish_networks().await;
             }
@@ -559,7 +566,8 @@ impl Runtime for Docker {
                 container = self.engine.inspect(other).await?;
             }
             let networks = container.network_settings.and_then(|network| network.networks);
-            let addresses = networks.unwrap_or_default().into_values();
+            let mut networks = networks.unwrap_or_default();
+            let addresses = networks.remove(CLUSTER).into_iter().chain(networks.into_values());
             let address =
                 addresses.filter_map(|network| network.ip_address?.parse::<IpAddr>().ok()).next();
             match address {

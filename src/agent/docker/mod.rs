@@ -12,6 +12,7 @@ mod records;
 mod registry;
 mod cgroups;
 mod client;
+mod cluster_network;
 mod config_files;
 mod create;
 mod credentials;

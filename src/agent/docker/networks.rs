@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::client::Client as Engine;
+use super::cluster_network::{self, ClusterMember};
 use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
 use super::{owners, reuse};
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
@@ -37,6 +38,8 @@ pub(super) struct SharedNetworks {
     lock: Mutex<()>,
     /// Whether any such network may exist.
     any: AtomicBool,
+    /// The endpoints on cluster networks that are known to be bound.
+    pub(super) attached: Mutex<BTreeSet<String>>,
 }
 
 /// A network that a container joins, with its names there.
@@ -48,19 +51,24 @@ impl SharedNetworks {
         &self,
         engine: &Engine,
         order: &LaunchSpec,
+        member: Option<&ClusterMember>,
     ) -> Result<(Vec<NetworkAttachment>, Option<MutexGuard<'_, ()>>), RuntimeError> {
         if order.spec.options.networks.is_empty() {
             return Ok((Vec::new(), None));
         }
         let turn = self.lock.lock().await;
         self.any.store(true, Ordering::Relaxed);
-        let mut joined = Vec::new();
+        let mut joined = cluster_network::prepare(engine, order, member).await?;
         for (network, shared) in &order.spec.options.networks {
+            if shared.cluster {
+                continue;
+            }
             let owned = ClusterName::network(&order.job.project, network, shared);
             let name = match shared.external.as_ref().or(shared.name.as_ref()) {
                 Some(given) => given.clone(),
                 None => order.owner.engine_name(&owned.text),
             };
+            cluster_network::check_not_reserved(&name, shared)?;
             let name = create(engine, order, (name, &owned), shared).await?;
             let mut names = vec![order.job.name.to_string(), order.key.task.to_string()];
             names.extend(shared.aliases.iter().cloned());
@@ -83,7 +91,7 @@ impl SharedNetworks {
 
     /// Removes the networks that no container uses any more.
     pub(super) async fn remove_unused(&self, engine: &Engine, owner: &TaskOwner) {
-        if !self.any.load(Ordering::Relaxed) {
+        if !self.is_used() {
             return;
         }
         let _turn = self.lock.lock().await;
@@ -100,6 +108,10 @@ impl SharedNetworks {
             }
         }
         self.any.store(left, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_used(&self) -> bool {
+        self.any.load(Ordering::Relaxed)
     }
 
     /// Networks of an earlier agent are found too.
@@ -208,7 +220,7 @@ async fn remove_outdated(
 }
 
 /// Adds the remedy if the engine has run out of subnets, whatever status it gives that.
-fn not_created(name: &str, error: RuntimeError) -> RuntimeError {
+pub(super) fn not_created(name: &str, error: RuntimeError) -> RuntimeError {
     let text = error.to_string();
     if !NO_SUBNET.iter().any(|part| text.contains(part)) {
         return error;
@@ -230,7 +242,7 @@ pub(super) async fn connect(
     engine.connect_network(&name, request).await.map_err(error)
 }
 
-async fn all(engine: &Engine) -> Result<Vec<Value>, RuntimeError> {
+pub(super) async fn all(engine: &Engine) -> Result<Vec<Value>, RuntimeError> {
     engine.get("/networks").await
 }
 

@@ -91,7 +91,7 @@ impl Docker {
         // The output may be the dump of a database.
         host.log_config = Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None });
         let _files = self.files.write(order).await?;
-        let (joined, _networks) = self.networks.prepare(engine, order).await?;
+        let (joined, _networks) = self.networks.prepare(engine, order, None).await?;
         // Without the service's names and address, it gets none of its traffic.
         let mut joined = joined.into_iter().map(|(name, _)| (name, EndpointSettings::default()));
         if let Some(first) = joined.next() {

@@ -141,6 +141,9 @@ impl EventLoop {
                 let ports = published_ports(assignment, spec);
                 let metrics = spec.options.metrics.clone().and_then(|source| {
                     let port = ports.iter().find(|port| port.name == source.port)?;
+                    if let Some(address) = port.cluster_address {
+                        return Some((source, SocketAddr::from((address, port.inside))));
+                    }
                     let ip = reachable(port.address_on(self.config.bind_address));
                     Some((source, SocketAddr::new(ip, port.host)))
                 });

@@ -4,7 +4,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
 use crate::agent::converge::CheckKind;
-use crate::agent::launch_spec::TaskKey;
+use crate::agent::launch_spec::{TaskKey, published_ports};
 use crate::agent::probe;
 use crate::model::allocation::Assignment;
 use crate::model::time::Millis;
@@ -25,7 +25,7 @@ impl EventLoop {
         let task = task.and_then(|alloc| alloc.tasks.get(&key.task));
         let started_at = task.and_then(|task| task.started_at());
         let adopted = task.is_some_and(|task| task.is_adopted());
-        let target = probe::ProbeTarget {
+        let mut target = probe::ProbeTarget {
             key: key.clone(),
             run,
             handle,
@@ -37,6 +37,13 @@ impl EventLoop {
             runtime: self.runtimes.get(spec.runtime.as_str()).cloned(),
             running_for: started_at.map_or(Millis(0), |at| self.time.now().since(at)),
         };
+        for port in assignment.spec.tasks.iter().flat_map(|task| published_ports(assignment, task))
+        {
+            if let Some(address) = port.cluster_address {
+                target.ports.insert(port.name.clone(), port.inside);
+                target.addresses.insert(port.name, address.into());
+            }
+        }
         let events = self.events.clone();
         let watching =
             match spec.options.image_check.clone().filter(|_| kind == CheckKind::Liveness) {

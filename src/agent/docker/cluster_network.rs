@@ -1,0 +1,228 @@
+//! Puts containers on cluster networks. All share one internal network of the engine, whose ports
+//! pass nothing until the data path has bound them to their addresses.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use bollard::models::{
+    EndpointIpamConfig, EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest,
+};
+use futures::FutureExt as _;
+use orch_overlay::{BRIDGE, MTU, Overlay, node_address};
+use serde_json::Value;
+
+use super::client::Client as Engine;
+use super::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
+use super::networks::{self, NetworkAttachment};
+use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
+use crate::agent::runtime::{ListedTask, RuntimeError};
+use crate::model::job::SharedNetwork;
+
+/// The engine's network with the cluster's range.
+pub(super) const CLUSTER: &str = "orch-cluster";
+/// Replaces the default bridge, on which all containers reach each other.
+const OUTSIDE: &str = "orch-outside";
+const OPTION_BRIDGE: &str = "com.docker.network.bridge.name";
+const OPTION_MTU: &str = "com.docker.network.driver.mtu";
+const OPTION_ICC: &str = "com.docker.network.bridge.enable_icc";
+
+/// A container's address, and the data path that routes it.
+#[derive(Debug, Clone)]
+pub(super) struct ClusterMember {
+    overlay: Arc<Overlay>,
+    address: Ipv4Addr,
+}
+
+impl ClusterMember {
+    async fn call(
+        &self,
+        work: impl FnOnce(&Self) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), RuntimeError> {
+        let this = self.clone();
+        let done = tokio::task::spawn_blocking(move || work(&this)).await;
+        done.unwrap_or_else(|panic| Err(io::Error::other(panic)))
+            .map_err(|why| RuntimeError::Failed(format!("can't join the cluster network: {why}")))
+    }
+
+    /// Configures a bridge that the engine has just created.
+    pub(super) async fn configure_bridge(&self) -> Result<(), RuntimeError> {
+        self.call(|this| this.overlay.repair()).await
+    }
+
+    /// Binds the port of a container that was started, unless it has ended already.
+    pub(super) async fn attach(&self, engine: &Engine, id: &str) -> Result<(), RuntimeError> {
+        let Some(mac) = running_mac(engine, id).await? else { return Ok(()) };
+        let attached = self.call(move |this| this.overlay.attach(this.address, &mac)).await;
+        if attached.is_err() && running_mac(engine, id).await?.is_none() {
+            return Ok(());
+        }
+        attached
+    }
+}
+
+async fn running_mac(engine: &Engine, id: &str) -> Result<Option<String>, RuntimeError> {
+    let found: Value = engine.get(&format!("/containers/{id}/json")).await?;
+    let mac = found["NetworkSettings"]["Networks"][CLUSTER]["MacAddress"].as_str();
+    Ok((found["State"]["Running"] == true).then(|| mac.unwrap_or_default().to_owned()))
+}
+
+impl Docker {
+    /// Waits for the data path, if the task has a cluster address.
+    pub(super) async fn cluster_member(
+        &self,
+        order: &LaunchSpec,
+    ) -> Result<Option<ClusterMember>, RuntimeError> {
+        let Some(address) = order.cluster_address else { return Ok(None) };
+        // The engine's DNS server would answer for it, to the containers of all projects.
+        if order.spec.options.hostname.is_some() {
+            return Err(RuntimeError::Failed(
+                "hostname is not possible with scope: cluster; use the network's aliases"
+                    .to_owned(),
+            ));
+        }
+        let overlay = self.settings.network.ready(order.key.alloc, address).await?;
+        Ok(Some(ClusterMember { overlay, address }))
+    }
+
+    /// Binds containers that were restarted by hand, or whose agent ended during their start.
+    pub(super) async fn attach_listed(&self, tasks: &[ListedTask]) {
+        if !self.networks.is_used() {
+            return;
+        }
+        let Ok(network) = self.engine.get::<Value>(&format!("/networks/{CLUSTER}")).await else {
+            return;
+        };
+        let mut known = self.networks.attached.lock().await;
+        let mut attached = BTreeSet::new();
+        for task in tasks {
+            let Some((id, address)) = endpoint(&network["Containers"][task.handle.as_str()]) else {
+                continue;
+            };
+            if !known.contains(&id) {
+                let ready = self.settings.network.ready(task.key.alloc, address).now_or_never();
+                let Some(Ok(overlay)) = ready else { continue };
+                let member = ClusterMember { overlay, address };
+                if let Err(error) = member.attach(&self.engine, &task.handle).await {
+                    tracing::warn!(task = %task.key, %error, "a container has no cluster network");
+                    continue;
+                }
+            }
+            attached.insert(id);
+        }
+        *known = attached;
+    }
+}
+
+/// The ID, which changes with each start, and the address.
+fn endpoint(found: &Value) -> Option<(String, Ipv4Addr)> {
+    let (address, _) = found["IPv4Address"].as_str()?.split_once('/')?;
+    Some((found["EndpointID"].as_str()?.to_owned(), address.parse().ok()?))
+}
+
+/// Refuses a job's network that would be one of these networks, or use their devices.
+pub(super) fn check_not_reserved(name: &str, shared: &SharedNetwork) -> Result<(), RuntimeError> {
+    let device = shared.driver_opts.get(OPTION_BRIDGE).map(String::as_str);
+    let device = device.filter(|device| device.starts_with("orchnet-"));
+    match device.or(matches!(name, CLUSTER | OUTSIDE).then_some(name)) {
+        Some(name) => Err(RuntimeError::Failed(format!(
+            "the name {name} is reserved for cluster networks; use another one"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Creates the engine's networks for a task's cluster networks. The cluster's is the first, so that
+/// the container's host name resolves to its address there.
+pub(super) async fn prepare(
+    engine: &Engine,
+    order: &LaunchSpec,
+    member: Option<&ClusterMember>,
+) -> Result<Vec<NetworkAttachment>, RuntimeError> {
+    let mut joined = Vec::new();
+    if let Some(member) = member {
+        let subnet = IpamConfig {
+            subnet: Some(member.overlay.range().to_string()),
+            gateway: Some(node_address(member.overlay.block()).to_string()),
+            ..IpamConfig::default()
+        };
+        let mtu = MTU.to_string();
+        let options = [(OPTION_BRIDGE, BRIDGE), (OPTION_MTU, mtu.as_str())];
+        create(engine, &order.owner, CLUSTER, &options, Some(subnet)).await?;
+        member.configure_bridge().await?;
+        let ipv4_address = Some(member.address.to_string());
+        let ipam_config =
+            Some(EndpointIpamConfig { ipv4_address, ..EndpointIpamConfig::default() });
+        joined.push((
+            CLUSTER.to_owned(),
+            EndpointSettings { ipam_config, ..EndpointSettings::default() },
+        ));
+    }
+    if order.spec.options.networks.values().all(|network| network.cluster) {
+        // A new network does not inherit the engine's `mtu`.
+        let default = engine.get::<Value>("/networks/bridge").await.unwrap_or_default();
+        let mtu = default["Options"][OPTION_MTU].as_str().unwrap_or("1500");
+        create(engine, &order.owner, OUTSIDE, &[(OPTION_ICC, "false"), (OPTION_MTU, mtu)], None)
+            .await?;
+        joined.push((OUTSIDE.to_owned(), EndpointSettings::default()));
+    }
+    Ok(joined)
+}
+
+/// Creates a network, in place of one with other settings. One with a `subnet` is internal.
+async fn create(
+    engine: &Engine,
+    owner: &TaskOwner,
+    name: &str,
+    options: &[(&str, &str)],
+    subnet: Option<IpamConfig>,
+) -> Result<(), RuntimeError> {
+    let known = networks::all(engine).await?;
+    if let Some(found) = known.iter().find(|network| network["Name"] == name) {
+        if has_settings(found, options, subnet.as_ref()) {
+            return Ok(());
+        }
+        engine.remove_network(name).await.map_err(error)?;
+    }
+    let labels = [
+        (LABEL_CLUSTER.to_owned(), owner.cluster_label()),
+        (LABEL_NODE.to_owned(), owner.node.to_string()),
+    ];
+    let request = NetworkCreateRequest {
+        name: name.to_owned(),
+        driver: Some("bridge".to_owned()),
+        internal: Some(subnet.is_some()),
+        ipam: subnet.map(|subnet| Ipam { config: Some(vec![subnet]), ..Ipam::default() }),
+        options: Some(
+            options.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        ),
+        labels: Some(labels.into_iter().collect()),
+        ..NetworkCreateRequest::default()
+    };
+    let created = engine.create_network(request).await;
+    created.map(drop).map_err(|failure| networks::not_created(name, error(failure)))
+}
+
+/// Another MTU is no reason to refuse a network that containers use.
+fn has_settings(found: &Value, options: &[(&str, &str)], subnet: Option<&IpamConfig>) -> bool {
+    let has = |key: &str| found["IPAM"]["Config"][0][key].as_str();
+    options.iter().all(|&(key, value)| key == OPTION_MTU || found["Options"][key] == value)
+        && subnet.is_none_or(|wanted| {
+            has("Subnet") == wanted.subnet.as_deref() && has("Gateway") == wanted.gateway.as_deref()
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_networks_and_devices_of_the_data_path_are_reserved() {
+        let mut shared = SharedNetwork::default();
+        assert!(check_not_reserved("shop", &shared).is_ok());
+        assert!(check_not_reserved(CLUSTER, &shared).is_err());
+        shared.driver_opts.insert(OPTION_BRIDGE.to_owned(), BRIDGE.to_owned());
+        assert!(check_not_reserved("shop", &shared).is_err());
+    }
+}
