@@ -49,6 +49,7 @@ pub mod store;
 mod tables;
 pub mod tree;
 mod warm_steps;
+mod tunnel;
 mod workers;
 pub mod workflow;
 pub mod writes;

@@ -17,6 +17,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench nodes --nodes 5000                     time to detect lost nodes
   orch bench workflow                               steps of workflows per second, and their overhead
   orch bench proxy                                  requests through orch's proxy and HAProxy
+  orch bench network                                cluster networks, compared with wireguard-go
   orch bench alerts                                 CPU time of 1,000 alert rules
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
@@ -171,6 +172,15 @@ pub enum BenchVerb {
         run: Millis,
         /// Number of runs
         #[arg(long, default_value_t = 5)]
+        runs: u32,
+    },
+    /// Measure a cluster network beside a plain veth and wireguard-go; needs root
+    Network {
+        /// Duration of one run
+        #[arg(long, default_value = "3s")]
+        run: Millis,
+        /// Number of runs
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
         runs: u32,
     },
     /// Score the anomaly detector on series with labelled anomalies
