@@ -91,6 +91,8 @@ shm_size: 64m                  # size of /dev/shm [64m]
 # logging: { driver: journald, options: { tag: web } }   # where the engine writes the output
 # network_mode: host           # bridge, host (the network of the node), task:NAME (that of another
                                # task) or none [bridge]
+# networks: { shop: { scope: cluster, allow: [blog/web] } }   # spans hosts, encrypted; allow admits
+                               # jobs of other projects
 # networks: [shop]             # shared with other jobs of the project on the same node, where each
                                # answers to its own name; or { shop: { aliases: [db] } }, also with
                                # address: 10.5.0.7, internal: true (no way out), ipv6: true,

@@ -21,6 +21,7 @@ use super::link::{self, ToLink};
 use super::local_time::LocalTime;
 use super::log_store::TaskLogStore;
 use super::measurements::MeasurementLoop;
+use super::overlay::NetworkFollower;
 use super::runs::StepManager;
 use super::runtime::{ListedTask, Runtime, RuntimeError, TaskCondition};
 use super::runtime_monitor::RuntimeMonitor;
@@ -150,7 +151,7 @@ async fn run_agent(
     if let Some(Some((_, engine))) = &runtimes.docker {
         facts::offer_engine(&mut spec, engine);
     }
-    let (spec, spec_watch) = watch::channel(spec);
+    let (spec, mut spec_watch) = watch::channel(spec);
     let (events, inbox) = mpsc::channel(AGENT_QUEUE_MAX);
     let (to_link, from_event_loop) = mpsc::channel(AGENT_QUEUE_MAX);
     let (owner, owner_watch) = watch::channel(None);
@@ -169,6 +170,11 @@ async fn run_agent(
         let _ = owner.send(Some(known));
     }
     let dns = runtimes.service_dns.as_ref().map(|names| names.dns.clone());
+    let network = runtimes.network;
+    let follower = (runtimes.docker.is_some() || (runtimes.is_real_host && config.network.proxy))
+        .then(|| NetworkFollower::new(&config, &env, &spec, dns.clone(), network.clone()))
+        .flatten();
+    spec_watch.mark_unchanged();
     for runtime in runtimes.fixed {
         let monitor = RuntimeMonitor::new(&events, &owner_watch, &clock);
         tracker.spawn(until_cancelled(down.clone(), async move { monitor.run(runtime).await }));
@@ -176,7 +182,7 @@ async fn run_agent(
     let no_engine_yet = matches!(runtimes.docker, Some(None));
     if let Some(first) = runtimes.docker {
         let monitor = RuntimeMonitor::new(&events, &owner_watch, &clock);
-        let settings = docker::DockerSettings::of(&config, dns.clone());
+        let settings = docker::DockerSettings::of(&config, dns.clone(), network.clone());
         let keep = async move { monitor.run_docker(first, settings).await };
         tracker.spawn(until_cancelled(down.clone(), keep));
     }
@@ -189,7 +195,7 @@ async fn run_agent(
     if let Some(output) = &output {
         tracker.spawn(until_cancelled(down.clone(), output.clone().run(events.clone())));
     }
-    let leader_link = link::LeaderLink::new(
+    let mut leader_link = link::LeaderLink::new(
         &config,
         identity,
         store.clone(),
@@ -198,6 +204,11 @@ async fn run_agent(
         (events.clone(), from_event_loop),
         (usage, output.clone()),
     );
+    leader_link.network = network;
+    if let Some(follower) = follower.clone().filter(|_| !stop.is_cancelled()) {
+        tracker.spawn(until_cancelled(down.clone(), follower.run(leader_link.known_servers())));
+    }
+    let to_uninstall = follower.filter(|_| config.stop_work_on_exit);
     if let Some(names) = &runtimes.service_dns {
         tracker.spawn(names.follow(&env, &store, leader_link.known_servers()));
     }
@@ -283,6 +294,9 @@ async fn run_agent(
     drop(runtimes.service_dns);
     tracker.close();
     tracker.wait().await;
+    if let Some(follower) = to_uninstall {
+        follower.uninstall().await;
+    }
     Ok(())
 }
 

@@ -41,6 +41,7 @@ mod usage;
 mod service_dns;
 mod launch_spec;
 mod outbox;
+mod overlay;
 mod probe;
 pub mod process;
 pub mod runtime;

@@ -18,6 +18,7 @@ use super::images::ImagePrefetch;
 use super::launch_spec::TaskOwner;
 use super::log_store::TaskLogStore;
 use super::outbox::Outbox;
+use super::overlay::ClusterNetwork;
 use super::store::{AgentIdentity, AgentStore};
 use super::{facts, sessions};
 use crate::clock::SharedClock;
@@ -62,7 +63,7 @@ pub(super) const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 /// Interval at which the same problem with a server is logged again.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The gRPC metadata key in which a follower returns the leader's address.
-const LEADER_KEY: &str = "orch-leader";
+pub(super) const LEADER_KEY: &str = "orch-leader";
 
 /// A message from the event loop to the leader.
 #[derive(Debug)]
@@ -164,6 +165,8 @@ pub(super) struct LeaderLink {
     /// The log store; none if task output is not stored.
     output: Option<TaskLogStore>,
     sessions: Arc<Semaphore>,
+    /// For sessions.
+    pub(super) network: ClusterNetwork,
     /// Publishes all known servers to other components.
     known_servers: watch::Sender<Vec<String>>,
     members: watch::Sender<Vec<String>>,
@@ -196,6 +199,7 @@ impl LeaderLink {
             created_at: Instant::now(),
             last_contact: None,
             goodbye: false,
+            network: ClusterNetwork::default(),
             running: 0,
             starts: Vec::new(),
             allocs: Vec::new(),
@@ -638,11 +642,11 @@ impl LeaderStream {
 
     fn open_session(&self, link: &LeaderLink, open: OpenSession) {
         let (client, events) = (self.client.clone(), link.events.clone());
-        let (clock, output) = (link.clock.clone(), link.output.clone());
+        let parts = (link.clock.clone(), link.output.clone(), link.network.clone());
         let permit = link.sessions.clone().try_acquire_owned().ok();
         tokio::spawn(async move {
             let refused = permit.is_none();
-            sessions::run(client, open, events, (clock, output), refused).await;
+            sessions::run(client, open, events, parts, refused).await;
             drop(permit);
         });
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::cgroup::systemd;
 use super::docker::{Docker, DockerSettings, EngineFacts};
 use super::error::AgentError;
+use super::overlay::ClusterNetwork;
 use super::process::ProcessRuntime;
 use super::runtime::Runtime;
 use super::service_dns::ServiceDns;
@@ -23,12 +24,19 @@ pub struct Runtimes {
     pub(super) is_real_host: bool,
     /// Service DNS; none if this agent does not answer DNS.
     pub(super) service_dns: Option<ServiceDns>,
+    pub(super) network: ClusterNetwork,
 }
 
 impl Runtimes {
     /// Runtimes that run nothing on this machine, for simulations.
     pub fn simulated(fixed: Vec<Arc<dyn Runtime>>) -> Self {
-        Self { fixed, docker: None, is_real_host: false, service_dns: None }
+        Self {
+            fixed,
+            docker: None,
+            is_real_host: false,
+            service_dns: None,
+            network: ClusterNetwork::default(),
+        }
     }
 
     /// The runtimes of this machine that `config` selects.
@@ -38,8 +46,13 @@ impl Runtimes {
     pub(super) async fn detect(config: &Config, env: &Env) -> Result<Self, AgentError> {
         let names = ServiceDns::start(config, env);
         let dns = names.as_ref().map(|names| names.dns.clone());
-        let mut runtimes =
-            Self { fixed: Vec::new(), docker: None, is_real_host: true, service_dns: names };
+        let mut runtimes = Self {
+            fixed: Vec::new(),
+            docker: None,
+            is_real_host: true,
+            service_dns: names,
+            network: ClusterNetwork::default(),
+        };
         if systemd::is_used()
             && let Err(error) = systemd::define_slice().await
         {
@@ -52,7 +65,8 @@ impl Runtimes {
             runtimes.fixed.push(Arc::new(process));
         }
         if config.runtime != RuntimeChoice::Process {
-            runtimes.docker = match Docker::connect(DockerSettings::of(config, dns)).await {
+            let settings = DockerSettings::of(config, dns, runtimes.network.clone());
+            runtimes.docker = match Docker::connect(settings).await {
                 Ok(found) => Some(Some(found)),
                 Err(error) if config.runtime == RuntimeChoice::Docker => {
                     return Err(AgentError::NoEngine(error.to_string()));

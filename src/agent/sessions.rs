@@ -19,6 +19,7 @@ use super::launch_spec::TaskKey;
 use super::log_filter::LogContext;
 use super::log_scan::LogSearch;
 use super::log_store::TaskLogStore;
+use super::overlay::ClusterNetwork;
 use super::runtime::{LogQuery, OutputLine, OutputPosition, RuntimeError};
 use super::view::TaskView;
 use crate::clock::SharedClock;
@@ -81,7 +82,7 @@ pub(super) async fn run(
     mut client: AgentsClient<Channel>,
     open: OpenSession,
     events: mpsc::Sender<Event>,
-    (clock, output): (SharedClock, Option<TaskLogStore>),
+    (clock, output, network): (SharedClock, Option<TaskLogStore>, ClusterNetwork),
     refused: bool,
 ) {
     let (frames, outgoing) = mpsc::channel(SESSION_QUEUE_MAX);
@@ -93,7 +94,7 @@ pub(super) async fn run(
         Ok(answer) => answer.into_inner(),
         Err(error) => return tracing::debug!(%error, "the server did not accept a session"),
     };
-    let session = AgentSession { frames: frames.clone(), events, clock, output };
+    let session = AgentSession { frames: frames.clone(), events, clock, output, network };
     let outcome = if refused {
         Err(SessionFailure("refused", "too many sessions are open on this node".to_owned()))
     } else {
@@ -122,6 +123,7 @@ pub(super) struct AgentSession {
     events: mpsc::Sender<Event>,
     pub(super) clock: SharedClock,
     pub(super) output: Option<TaskLogStore>,
+    pub(super) network: ClusterNetwork,
 }
 
 impl AgentSession {
@@ -133,6 +135,7 @@ impl AgentSession {
         match request.kind {
             Some(Kind::Find(find)) => return self.find(&find.mesos_tasks).await.map(|()| 0),
             Some(Kind::Volume(volume)) => return self.volume(volume, incoming).await.map(|()| 0),
+            Some(Kind::NetworkCheck(_)) => return self.check_network().await.map(|()| 0),
             Some(Kind::OneOff(new)) => return self.one_off(&request.task, new, incoming).await,
             _ => {}
         }
@@ -184,7 +187,12 @@ impl AgentSession {
             Some(Kind::Files(files)) => self.files(&views, files, incoming).await.map(|()| 0),
             Some(Kind::Forward(to)) => self.forward(&views, &to, incoming).await.map(|()| 0),
             Some(
-                Kind::Find(_) | Kind::Image(_) | Kind::Logs(_) | Kind::OneOff(_) | Kind::Volume(_),
+                Kind::Find(_)
+                | Kind::Image(_)
+                | Kind::Logs(_)
+                | Kind::NetworkCheck(_)
+                | Kind::OneOff(_)
+                | Kind::Volume(_),
             )
             | None => Err(SessionFailure("refused", "unknown session request".to_owned())),
         }

@@ -59,6 +59,7 @@ mod revocation;
 mod live;
 mod logs;
 mod marathon;
+mod networks;
 mod nodes;
 mod notifications;
 mod one_off;
@@ -129,6 +130,7 @@ const RESOURCES: &[permissions::Resources] = &[
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
     notifications::RESOURCES,
     projects::RESOURCES,
+    &[networks::ROUTES],
     &[pools::ROUTES, proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
     runs::RESOURCES,
     &[

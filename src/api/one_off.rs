@@ -164,6 +164,8 @@ fn replica(
         )));
     };
     let mut alloc = (**found).clone();
+    // The address stays with the replica.
+    alloc.grant.address = None;
     if !is_current(found) {
         alloc = Allocation {
             id: AllocId(0),

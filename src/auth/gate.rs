@@ -49,6 +49,7 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Admission/Renew", AllowedCallers::Members),
     ("/orch.v1.Admission/Keys", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Endpoints/Follow", AllowedCallers::Members),
+    ("/orch.v1.Networks/Follow", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Proxies/Certificates", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Proxies/Certify", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Proxies/Report", AllowedCallers::Only(MemberRole::Proxy)),

@@ -17,7 +17,8 @@ use crate::access::{
     variable,
 };
 use crate::cluster::{
-    certificate, dev, node, pool, proxy, rebalance, server, settings, setup, snapshot, start,
+    certificate, dev, network, node, pool, proxy, rebalance, server, settings, setup, snapshot,
+    start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
 use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, stop};
@@ -115,6 +116,7 @@ pub(super) const OTHERS: &[&str] = &[
     "inspect",
     "issuer",
     "logout",
+    "network",
     "pool",
     "rebalance",
     "version",
@@ -169,6 +171,8 @@ enum Command {
     Node(node::NodeArgs),
     /// Start and stop nodes as work needs them
     Pool(pool::PoolArgs),
+    /// Show and test networks that span hosts
+    Network(network::NetworkArgs),
     /// Move replicas for better packing or spread
     Rebalance(rebalance::RebalanceArgs),
     /// Run a server, or manage the cluster's servers
@@ -356,6 +360,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Inspect(args) => inspect::run(args, &context).await,
         Command::History(args) => history::run(args, &context).await,
         Command::Node(args) => node::run(args, &context).await,
+        Command::Network(args) => network::run(args, &context).await,
         Command::Pool(args) => pool::run(args, &context).await,
         Command::Rebalance(args) => rebalance::run(args, &context).await,
         Command::Server(args) => match args.verb {

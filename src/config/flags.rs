@@ -11,6 +11,7 @@ pub use super::error::SettingsError;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
+use super::network_flags::NetworkFlags;
 use super::proxy_flags::HostedProxyFlags;
 use super::secure_flags::{JoinFlags, SecureFlags};
 use super::trace_flags::TraceFlags;
@@ -18,6 +19,7 @@ use super::zk_flags::ZkFlags;
 use crate::auth;
 use crate::model::agent;
 use crate::model::certificate::AcmeConfig;
+use crate::model::cluster_network::NetworkRange;
 use crate::model::limits::SCRAPE_SERIES_MAX;
 use crate::model::marathon;
 use crate::model::name::{NodeName, ServerName};
@@ -66,6 +68,9 @@ pub struct ServerFlags {
     /// How often to rebalance, moving a few replicas each time; 0s: only by orch rebalance
     #[arg(long, env = "ORCH_REBALANCE_EVERY", value_name = "TIME", default_value = "0s")]
     pub rebalance_every: Millis,
+    /// Addresses of cluster networks, a /24 for each node; changes only while none is in use
+    #[arg(long, env = "ORCH_NETWORK_RANGE", value_name = "CIDR", default_value = "10.192.0.0/11")]
+    pub network_range: NetworkRange,
     /// How much room measurements may take, at most a tenth of the disk; 0: none are kept
     #[arg(long, env = "ORCH_HISTORY_SIZE", value_name = "SIZE", default_value = "10Gi")]
     pub history_size: ByteSize,
@@ -170,6 +175,9 @@ pub struct DevFlags {
     /// Address to listen on for servers and agents (gRPC); loopback only
     #[arg(long, env = "ORCH_RPC_ADDR", value_name = "IP:PORT", default_value = "127.0.0.1:7401")]
     pub rpc_addr: SocketAddr,
+    /// Addresses of cluster networks, a /24 for each node; changes only while none is in use
+    #[arg(long, env = "ORCH_NETWORK_RANGE", value_name = "CIDR", default_value = "10.192.0.0/11")]
+    pub network_range: NetworkRange,
     /// Its own log.
     #[command(flatten)]
     pub log: LogFlags,
@@ -253,6 +261,8 @@ pub struct NodeFlags {
     #[arg(long, env = "ORCH_SCRAPE_SERIES", default_value_t = agent::Config::SCRAPE_SERIES)]
     #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=SCRAPE_SERIES_MAX as i64))]
     pub scrape_series: u32,
+    #[command(flatten)]
+    pub network: NetworkFlags,
     /// How much of the files that jobs fetch is kept for later starts
     #[arg(long, env = "ORCH_FETCH_CACHE_SIZE", value_name = "SIZE", default_value = "2Gi")]
     pub fetch_cache_size: ByteSize,
@@ -409,6 +419,7 @@ impl NodeFlags {
             logs_keep: self.logs_keep,
             logs_size: self.logs_size.0,
             scrape_series: self.scrape_series,
+            network: self.network.settings(),
             fetch_cache_size: self.fetch_cache_size.0,
             image_gc_threshold: self.image_gc_threshold,
             legacy_domain: self.legacy_domain.clone().unwrap_or_default(),
@@ -528,6 +539,7 @@ impl ServerFlags {
             node_timeout: self.node_timeout,
             heartbeat: heartbeat(self.node_timeout),
             rebalance_every: self.rebalance_every,
+            network_range: self.network_range,
             ..Default::default()
         };
         let (api_addr, rpc_addr) = (self.api_addr, self.rpc_addr);
@@ -656,7 +668,7 @@ impl DevFlags {
         let (api_addr, rpc_addr) = (self.api_addr, self.rpc_addr);
         let listeners = [("api-addr", api_addr), ("rpc-addr", rpc_addr)];
         let zookeeper = self.zk.config(&data_dir, listeners, false)?;
-        let server = Default::default();
+        let server = server::Config { network_range: self.network_range, ..Default::default() };
         let (history_size, security) = (DEV_HISTORY_SIZE, None);
         let server = ServerPart {
             api_addr,

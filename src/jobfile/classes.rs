@@ -67,7 +67,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
      Needs(Overcommit, "`NVIDIA_VISIBLE_DEVICES` and the like, in a project with a maximum")),
     ("ports", "container protocol address name mode", Harmless),
     ("ports", "host", FIRST),
-    ("networks", "aliases address internal ipv6", Harmless),
+    ("networks", "aliases address internal ipv6 scope allow", Harmless),
     ("networks", "name external", OWNER),
     ("networks", "external", Needs(Engine, "if no project owns it")),
     ("networks", "subnets driver_opts", Needs(Engine, ALWAYS)),

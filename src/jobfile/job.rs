@@ -348,6 +348,16 @@ pub(super) fn check_sharing(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Di
             };
             report.add(port_position(item, &path), &path, message);
         };
+        if task.has_cluster_network()
+            && let Some(first) = tasks.iter().find(|other| other.has_cluster_network())
+            && first.name != task.name
+        {
+            let message = format!(
+                "a replica has one address on cluster networks; use network_mode: task:{}",
+                first.name
+            );
+            wrong("networks", &message);
+        }
         let has_network = |other: &TaskSpec| {
             let options = &other.options;
             !is_process(other)

@@ -576,6 +576,8 @@ pub(super) const DEPENDENCY: &[Key] = &[
 /// Keys of a network in `networks`.
 pub(super) const NETWORK: &[Key] = &[
     key("aliases", "further names of the task in this network"),
+    key("scope", "node, or cluster: it spans hosts, encrypted [default: node]"),
+    key("allow", "scope: cluster only: further jobs that may connect, as PROJECT/JOB"),
     key("external", "a network that exists in the node's engine already, by its name there"),
     key("name", "its name in the engine, for other jobs' external [default: chosen]"),
     key("address", "the task's own address in it; the old replica stops before a new one starts"),

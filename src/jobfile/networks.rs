@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use crate::keys;
 use crate::limits::TASK_OPTION_ITEMS_MAX;
 use crate::model::job::{NetworkMode, SharedNetwork, Subnet};
-use crate::model::name::{NetworkName, TaskName};
+use crate::model::name::{JobId, NetworkName, TaskName};
 use crate::options::is_host_name;
 use crate::reader::{Diagnostics, Fields, Item, report_unknown_value};
 use crate::task::{MapKind, text_map};
@@ -124,7 +124,10 @@ fn network(item: &Item<'_>, report: &mut Diagnostics) -> SharedNetwork {
             item.invalid(report, "has no effect on a network that exists already; remove it");
         }
     }
+    let cluster = is_cluster(&fields, report);
     SharedNetwork {
+        cluster,
+        allow: allow(&fields, report),
         aliases: aliases(&fields, report),
         name,
         external,
@@ -139,6 +142,43 @@ fn network(item: &Item<'_>, report: &mut Diagnostics) -> SharedNetwork {
             .unwrap_or_default(),
         subnets: subnets(&fields, report),
     }
+}
+
+/// Reads `scope`, and refuses the keys of the other scope.
+fn is_cluster(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
+    let mut cluster = false;
+    if let Some(item) = fields.get("scope")
+        && let Some(text) = item.text(report, "node or cluster")
+    {
+        cluster = text == "cluster";
+        if !cluster && text != "node" {
+            report_unknown_value(&item, report, &text, &["node", "cluster"]);
+        }
+    }
+    for key in ["name", "external", "address", "internal", "subnets", "ipv6", "driver_opts"] {
+        if let Some(item) = fields.get(key).filter(|_| cluster) {
+            item.invalid(report, "is not possible with scope: cluster; remove one of them");
+        }
+    }
+    if let Some(item) = fields.get("allow").filter(|_| !cluster) {
+        item.invalid(report, "has no effect on a network of one node; add scope: cluster");
+    }
+    cluster
+}
+
+fn allow(fields: &Fields<'_>, report: &mut Diagnostics) -> Vec<JobId> {
+    let wanted = "a list of jobs, for example [ blog/web ]";
+    let items = fields.get("allow");
+    let items = items.and_then(|item| item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted));
+    let mut jobs = Vec::new();
+    for item in items.unwrap_or_default() {
+        if item.scalar_text().contains('/') {
+            jobs.extend(item.parsed::<JobId>(report, "PROJECT/JOB"));
+        } else {
+            item.invalid(report, "must be PROJECT/JOB, for example blog/web");
+        }
+    }
+    jobs
 }
 
 fn subnets(fields: &Fields<'_>, report: &mut Diagnostics) -> Vec<Subnet> {

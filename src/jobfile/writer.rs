@@ -374,6 +374,9 @@ fn networks(networks: &BTreeMap<NetworkName, SharedNetwork>) -> Value {
         });
         let mut map = Map::new();
         put_unless_empty(&mut map, "aliases", json!(network.aliases));
+        put_unless_empty(&mut map, "scope", json!(network.cluster.then_some("cluster")));
+        let allow = network.allow.iter().map(|job| format!("{}/{}", job.project, job.name));
+        put_unless_empty(&mut map, "allow", allow.collect());
         put_unless_empty(&mut map, "name", json!(network.name));
         put_unless_empty(&mut map, "external", json!(network.external));
         put_unless_empty(&mut map, "address", json!(network.address));

@@ -63,6 +63,7 @@ pub const PAGES: &[Page] = pages![
     "notifications"
     "networking"
     "cluster-network-hosts"
+    "cluster-networks"
     "load-balancer"
     "route-rules"
     "commands"

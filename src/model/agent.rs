@@ -59,6 +59,8 @@ pub struct Config {
     pub logs_size: u64,
     /// The most series of a task's own metrics.
     pub scrape_series: u32,
+    /// Cluster networks.
+    pub network: super::cluster_network::NetworkSettings,
     /// Bytes of fetched files that are kept for later starts.
     pub fetch_cache_size: u64,
     /// Unused images are removed while the engine's disk is fuller than this, in percent.
@@ -108,6 +110,7 @@ impl Config {
             logs_keep: Self::LOGS_KEEP,
             logs_size: Self::LOGS_SIZE,
             scrape_series: Self::SCRAPE_SERIES,
+            network: Default::default(),
             fetch_cache_size: Self::FETCH_CACHE_SIZE,
             image_gc_threshold: Self::IMAGE_GC_THRESHOLD,
             legacy_domain: LegacyDomain::default(),

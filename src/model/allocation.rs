@@ -198,6 +198,9 @@ pub struct Grant {
     /// The anonymous volumes created by the job's allocations up to this ID were purged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purged_up_to: Option<AllocId>,
+    /// Its address on cluster networks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<std::net::Ipv4Addr>,
 }
 
 /// The desired state of an allocation.

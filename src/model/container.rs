@@ -5,6 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::name::JobId;
+
 fn is_false(value: &bool) -> bool {
     !value
 }
@@ -40,6 +42,12 @@ pub struct SharedNetwork {
     /// Its addresses [default: chosen by the engine].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subnets: Vec<Subnet>,
+    /// `scope: cluster`: it spans hosts, and is no network of the engine.
+    #[serde(skip_serializing_if = "is_false")]
+    pub cluster: bool,
+    /// Further jobs that may connect to the members of a cluster network.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<JobId>,
 }
 
 impl SharedNetwork {

@@ -254,6 +254,7 @@ impl TaskOptions {
             (step.service, "services", 3),
             (step.warm, "warm", 3),
             (!step.questions.is_empty(), "questions", 3),
+            (networks.values().any(|network| network.cluster), "scope: cluster", 3),
             (!fetch.is_empty(), "fetch", 3),
             (!scratch.is_empty(), "scratch", 3),
             (network_of.is_some(), "network_mode", 3),

@@ -234,7 +234,7 @@ pub fn names(spec: &JobSpec, isolated: bool) -> BTreeMap<ClusterName, bool> {
                 add(ClusterName::new(NameKind::Volume, name), external);
             }
         }
-        for (key, network) in &task.options.networks {
+        for (key, network) in task.options.networks.iter().filter(|(_, one)| !one.cluster) {
             add(ClusterName::network(&spec.project, key, network), network.external.is_some());
         }
     }

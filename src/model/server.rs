@@ -44,6 +44,8 @@ pub struct Config {
     pub rebalance_every: Millis,
     /// Whether steps get `TRACEPARENT`.
     pub traces: bool,
+    /// The addresses of cluster networks.
+    pub network_range: super::cluster_network::NetworkRange,
 }
 
 impl Default for Config {
@@ -55,6 +57,7 @@ impl Default for Config {
             session_open: Millis::from_secs(5),
             rebalance_every: Millis(0),
             traces: false,
+            network_range: Default::default(),
         }
     }
 }

@@ -79,7 +79,10 @@ async fn run_parts(
         _ => (env, None),
     };
     let agent_stop = CancellationToken::new();
-    let of_agent = process.agent.map(watch::Sender::new);
+    let of_agent = process.agent.map(|mut config| {
+        config.network.proxy |= proxy.is_some();
+        watch::Sender::new(config)
+    });
     let mut agent = of_agent.as_ref().map(|config| {
         tokio::spawn(agent::run_reloading(config.subscribe(), env, agent_stop.clone()))
     });

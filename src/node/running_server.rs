@@ -233,11 +233,15 @@ impl Server {
             let trust = security.trust.clone();
             server::AdmissionService::service(consensus.clone(), trust.signer, trust.connections)
         });
+        let range = part.server.network_range;
+        let networks =
+            server::networks::NetworkService::start(consensus.clone(), range, &supervisor);
         let routes = Routes::new(services.raft)
             .add_service(services.cluster)
             .add_service(agents)
             .add_service(server::EndpointService::service(consensus.clone(), planners.clone()))
             .add_service(measurements)
+            .add_service(networks)
             .add_service(files.agent_service())
             .add_service(files.peer_service())
             .add_service(SecretService::service(vault.clone(), security.is_some()))

@@ -26,6 +26,7 @@ mod handle;
 pub mod issuers;
 mod leader;
 mod measurements;
+pub mod networks;
 pub mod notifications;
 mod outbox;
 mod queries;

@@ -77,6 +77,7 @@ impl State {
             && self.exceeds_quota(project, self.projects.held(project), alloc.reserved).is_none()
             && !alloc.reserved_ports.iter().any(|port| used.ports.contains(port))
             && !alloc.grant.gpus.iter().any(|gpu| used.gpus.contains(gpu))
+            && self.networks.is_leased_to(alloc)
     }
 
     /// Whether the job would still need this allocation if it ran.
@@ -108,6 +109,7 @@ impl State {
             || self.projects.exclusion(project, node).is_some()
             || row.ports.len() != spec.ports().count()
             || row.gpus.len() != reserved.gpu as usize
+            || (spec.cluster_task().is_some() && self.networks.shortage(&row.node).is_some())
         {
             return None;
         }
@@ -325,6 +327,8 @@ impl ApplyContext<'_> {
         };
         self.state.next_alloc += 1;
         let id = AllocId(self.state.next_alloc);
+        let address = self.state.networks.lease(spec, &row.node, id);
+        self.work.add_each(usize::from(address.is_some()), cost::JOB);
         let alloc = Allocation {
             id,
             job: row.job.clone(),
@@ -338,6 +342,7 @@ impl ApplyContext<'_> {
                 isolated_as: self.state.isolated_as(&row.job),
                 images: self.state.image_choices(&job, row.version, &row.node),
                 purged_up_to: self.state.purged_up_to(&row.job),
+                address,
                 ..Grant::default()
             },
             reserved,

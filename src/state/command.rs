@@ -16,6 +16,7 @@ use super::certificates::CertificateChange;
 use super::checks::StepChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
+use super::networks::NetworkChange;
 use super::notifications::NotificationChange;
 use super::policies::PolicyChange;
 use super::pools::PoolChange;
@@ -371,6 +372,8 @@ pub enum Command {
     ChangeBudgets(Box<BudgetChange>),
     /// Changes a source, or makes a step of its sync.
     ChangeSource(Box<SourceChange>),
+    /// Changes addresses and keys of cluster networks.
+    ChangeNetworks(Box<NetworkChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -395,6 +398,7 @@ macro_rules! match_command {
             $crate::Command::ChangeAlerts($change) => $each,
             $crate::Command::ChangePools($change) => $each,
             $crate::Command::ChangeSource($change) => $each,
+            $crate::Command::ChangeNetworks($change) => $each,
             $($others)*
         }
     };

@@ -37,6 +37,7 @@ pub mod incidents;
 mod jobs;
 pub mod marathon;
 mod moves;
+pub mod networks;
 mod nodes;
 pub mod notifications;
 pub mod ownership;
@@ -94,6 +95,7 @@ macro_rules! with_tables {
             pools: crate::pools::PoolTable => Pool,
             budgets: crate::budgets::BudgetTable => Budget,
             sources: crate::sources::SourceTable => Source,
+            networks: crate::networks::NetworkTable => Network,
         }
     };
 }

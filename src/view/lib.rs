@@ -34,6 +34,7 @@ pub mod map;
 pub mod marathon;
 pub mod migration;
 pub mod next_step;
+pub mod network;
 pub mod node;
 pub mod notification;
 pub mod plan;

@@ -25,6 +25,7 @@ use super::warm::WarmPool;
 use super::{adopt, create, exec, files, images, logs, registry, usage};
 use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
+use crate::agent::overlay::ClusterNetwork;
 use crate::agent::runtime::{
     ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
     RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit, tail_text,
@@ -87,15 +88,17 @@ pub(crate) struct DockerSettings {
     pub(super) allowed: HostAccess,
     credentials: NodeCredentials,
     dns: Option<Dns>,
+    pub(super) network: ClusterNetwork,
     data_dir: PathBuf,
     image_gc_threshold: u8,
 }
 
 impl DockerSettings {
     /// The settings of an agent.
-    pub(crate) fn of(config: &Config, dns: Option<Dns>) -> Self {
+    pub(crate) fn of(config: &Config, dns: Option<Dns>, network: ClusterNetwork) -> Self {
         Self {
             dns,
+            network,
             data_dir: config.data_dir.clone(),
             image_gc_threshold: config.image_gc_threshold,
             socket: config.docker_socket.clone(),

@@ -38,7 +38,15 @@ fn of_replica(
     let ports = alloc.grant.ports.iter();
     ports
         .filter(|(name, _)| port.is_none_or(|wanted| *name == wanted))
-        .map(|(name, number)| (name, number, host(name)))
+        .map(|(name, number)| {
+            let inside = spec.ports().find(|port| port.name == *name && spec.is_cluster_port(port));
+            match inside.zip(alloc.grant.address) {
+                Some((port, at)) => {
+                    (name, port.container.as_ref().unwrap_or(number), at.to_string())
+                }
+                None => (name, number, host(name)),
+            }
+        })
         .map(|(name, number, host)| Endpoint {
             port: name.to_string(),
             address: if host.contains(':') {

@@ -14,8 +14,8 @@ use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
 use crate::model::limits::{
     ADOPT_TASKS_MAX, ANOMALIES_KEPT_PER_JOB, ANOMALY_CHANGES_MAX, ANOMALY_JOBS_MAX,
-    DEPENDENCIES_MAX, EXITS_REPORTED_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX,
-    REPORTS_PER_PROPOSAL_MAX, STOPS_PER_COMMAND_MAX, TASKS_MAX,
+    DEPENDENCIES_MAX, EXITS_REPORTED_MAX, JOB_VERSIONS_KEPT, NETWORK_CHANGES_MAX,
+    REBALANCE_MOVES_MAX, REPORTS_PER_PROPOSAL_MAX, STOPS_PER_COMMAND_MAX, TASKS_MAX,
 };
 use crate::model::name::AllocId;
 use crate::model::node::NodeState;
@@ -25,6 +25,7 @@ use crate::model::time::Timestamp;
 use crate::state::anomalies::AnomalyChange;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::checks::{StepChange, StepDecision};
+use crate::state::networks::{NetworkChange, NetworkEdit};
 use crate::state::projects::ProjectChange;
 use crate::state::{Adoption, AllocMove, Command};
 
@@ -51,6 +52,17 @@ pub(super) const CASES: &[Case] = &[
             Command::from(AnomalyChange(changes.map(Arc::new).collect()))
         }));
         vec![AnomalyChange((kept..all).map(|number| Arc::new(start(number, 0))).collect()).into()]
+    }),
+    case("blocks of addresses for 256 of 5,000 nodes", |cluster| {
+        cluster.add_nodes();
+        let assign = |number| NetworkEdit::AssignBlock(node(number).name);
+        let all: Vec<_> = (0..cluster.size(5000)).map(assign).collect();
+        let mut commands = all
+            .chunks(NETWORK_CHANGES_MAX)
+            .map(|edits| Command::from(NetworkChange(edits.to_vec())));
+        let measured = commands.next();
+        cluster.apply(commands);
+        measured.into_iter().collect()
     }),
     case("4,096 routes in place of as many others", |cluster| {
         cluster.apply([submit(exposed("a", 1))]);

@@ -5,6 +5,7 @@ pub(crate) mod dev;
 pub(crate) mod drain;
 mod log_targets;
 pub(crate) mod logging;
+pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod pool;
 pub(crate) mod proxy;

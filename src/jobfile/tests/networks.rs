@@ -94,3 +94,26 @@ fn jobs_that_are_needed_are_named_in_compose_s_forms() {
         assert!(found.contains(said), "{keys}: {found}");
     }
 }
+
+#[test]
+fn a_cluster_network_has_its_own_keys_and_one_task() {
+    let spec = job(
+        "networks: { n: { scope: cluster, allow: [blog/web, default/x] } }\nports: { a: 80, b: '81:81' }",
+    );
+    assert!(spec.needs_format_3());
+    assert!(spec.ports().map(|port| spec.is_cluster_port(port)).eq([true, false]));
+    let again = one(&crate::writer::with_secrets(&spec).to_string());
+    assert_eq!(again.tasks[0].options.networks, spec.tasks[0].options.networks);
+    assert_eq!(job("networks: { n: { scope: node } }"), job("networks: [n]"));
+    for (keys, said) in [
+        ("scope: swarm", "networks.n.scope"),
+        ("allow: [a/b]", "add scope: cluster"),
+        ("scope: cluster, allow: [web]", "must be PROJECT/JOB"),
+        ("scope: cluster, internal: true", "is not possible with scope: cluster"),
+    ] {
+        assert!(problem(&format!("networks: {{ n: {{ {keys} }} }}")).contains(said), "{keys}");
+    }
+    let task = "{ image: b, networks: { n: { scope: cluster } } }";
+    let two = problems(&format!("job: a\ntasks: {{ x: {task}, z: {task} }}"), Format::Yaml);
+    assert!(two.join("\n").contains("use network_mode: task:x"), "{two:?}");
+}

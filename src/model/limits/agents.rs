@@ -154,3 +154,20 @@ pub const POOLS_MAX: usize = 32;
 pub const POOL_NODES_MAX: usize = 1000;
 /// Characters of a pool's name, with which the names of its nodes begin.
 pub const POOL_NAME_CHARS_MAX: usize = 40;
+
+// --- Cluster networks ---
+
+/// Nodes on cluster networks, with the largest `--network-range`.
+pub const NETWORK_NODES_MAX: usize = 16_384;
+/// Addresses of replicas on one node, including those that other nodes still route.
+pub const NODE_ADDRESSES_MAX: usize = 253;
+/// Time after a node's return until the addresses of its lost replicas are free again.
+pub const LOST_ADDRESS_HOLD_MS: u64 = 600_000;
+/// Bytes of the members and peers of all cluster networks of one node.
+pub const TOPOLOGY_BYTES_MAX: usize = 64 << 20;
+/// Time for one node to test the paths to all its peers.
+pub const NETWORK_CHECK_MS: u64 = 60_000;
+/// Changed addresses, blocks and keys in one command. Internal.
+pub const NETWORK_CHANGES_MAX: usize = 256;
+/// Differences kept of each network; a node that is further behind gets all of it. Internal.
+pub const NETWORK_DELTAS_KEPT: usize = 128;

@@ -1,7 +1,7 @@
 //! Answers one DNS query from the copy of all services, or decides to forward it. Pure.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use hickory_proto::op::{Edns, Message, MessageType, Metadata, OpCode, ResponseCode};
 use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
@@ -47,6 +47,17 @@ pub fn answer(
     asked: QueryContext,
     bytes: &[u8],
 ) -> QueryOutcome {
+    answer_member(services, legacy, asked, bytes, &|_| None)
+}
+
+/// The same, after `on_network`, which has the names of the caller's cluster networks.
+pub(super) fn answer_member(
+    services: &Services,
+    legacy: &LegacyDomain,
+    asked: QueryContext,
+    bytes: &[u8],
+    on_network: &dyn Fn(&[String]) -> Option<Vec<Ipv4Addr>>,
+) -> QueryOutcome {
     // An answer must never be answered, or two servers talk for ever.
     let is_answer = bytes.get(2).is_none_or(|flags| flags & 0x80 != 0);
     if bytes.len() < HEADER_BYTES || bytes.len() > DNS_QUESTION_BYTES_MAX || is_answer {
@@ -80,11 +91,15 @@ pub fn answer(
             let known = services.read();
             let labels = query.name().iter().map(|label| String::from_utf8_lossy(label));
             let labels: Vec<String> = labels.map(|label| label.to_ascii_lowercase()).collect();
-            let meaning = resolve(&known, legacy, &labels);
+            let members = on_network(&labels);
+            let meaning = match &members {
+                Some(all) => Resolution::Hosts(all.iter().map(ToString::to_string).collect()),
+                None => resolve(&known, legacy, &labels),
+            };
             if meaning == Resolution::Foreign && asked.is_local {
                 return QueryOutcome::Forward;
             }
-            if meaning != Resolution::Foreign && !known.is_populated() {
+            if meaning != Resolution::Foreign && members.is_none() && !known.is_populated() {
                 // Not that it does not exist.
                 reply.metadata.response_code = ResponseCode::ServFail;
                 return encode_reply(&reply, size);

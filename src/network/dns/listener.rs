@@ -9,7 +9,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, soc
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
-use super::answer::{QueryContext, QueryOutcome, answer};
+use super::answer::{QueryContext, QueryOutcome, answer_member};
 use super::{Shared, lock};
 use crate::limits::DNS_QUESTION_BYTES_MAX;
 use crate::udp::UdpListener;
@@ -77,7 +77,11 @@ fn open(address: SocketAddr, is_bridge: bool) -> io::Result<(UdpListener, TcpLis
 fn answer_query(shared: &Shared, from: SocketAddr, tcp: bool, question: &[u8]) -> QueryOutcome {
     let asked =
         QueryContext { tcp, is_local: shared.is_local(from.ip()), random: shared.clock.random() };
-    answer(&shared.services, &shared.legacy, asked, question)
+    let on_network = |labels: &[String]| {
+        let (topology, member) = shared.member(from.ip())?;
+        topology.resolve(member, &labels.join("."))
+    };
+    answer_member(&shared.services, &shared.legacy, asked, question, &on_network)
 }
 
 async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpListener>) {

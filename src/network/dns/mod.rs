@@ -6,6 +6,7 @@
 mod answer;
 mod bridge;
 mod listener;
+mod members;
 mod names;
 mod upstream;
 
@@ -44,6 +45,7 @@ struct Shared {
     clock: SharedClock,
     upstreams: Upstreams,
     bridge: Mutex<Bridge>,
+    members: Mutex<members::NetworkNames>,
     /// The addresses to listen on, and whether each is bound.
     listeners: Mutex<BTreeMap<SocketAddr, bool>>,
     forwards: Arc<Semaphore>,
@@ -76,6 +78,7 @@ impl Dns {
             clock,
             upstreams: Upstreams::default(),
             bridge: Mutex::default(),
+            members: Mutex::default(),
             listeners: Mutex::default(),
             forwards: Arc::new(Semaphore::new(DNS_FORWARDS_MAX)),
             connections: Arc::new(Semaphore::new(DNS_CONNECTIONS_MAX)),
@@ -116,6 +119,7 @@ impl Shared {
     fn is_local(&self, from: IpAddr) -> bool {
         let from = from.to_canonical();
         from.is_loopback()
+            || self.member(from).is_some()
             || lock(&self.bridge).subnets.iter().any(|subnet| subnet.contains(from))
             || own_addresses().contains(&from)
     }

@@ -50,6 +50,8 @@ pub enum NodeRefusal {
     PortTaken { port: u16 },
     /// No port of its range is free.
     NoPortFree,
+    /// It can't put the replica on a cluster network.
+    ClusterNetwork { why: String },
     /// It has the maximum number of replicas of the job.
     MaxPerNode,
     /// It has no replica of a job with which this one has to run.
@@ -108,6 +110,7 @@ impl NodeRefusal {
             Self::TooSmall { .. } => "too_small",
             Self::NoCapacity { .. } => "no_room",
             Self::PortTaken { .. } | Self::NoPortFree => "port",
+            Self::ClusterNetwork { .. } => "cluster_network",
             Self::MaxPerNode => "max_per_node",
             Self::MissingCompanion { .. } => "without",
             Self::GroupElsewhere { .. } => "apart",
@@ -173,7 +176,9 @@ impl NodeRefusal {
             Self::VolumeRoot { path } => format!("does not allow volume {path}"),
             Self::Option { option, needs } => format!("has no {option} without {needs}"),
             Self::NoCapacity { resource } => format!("does not have enough free {resource}"),
-            Self::Runtime { .. } | Self::NoPortFree => format!("has {self}"),
+            Self::Runtime { .. } | Self::ClusterNetwork { .. } | Self::NoPortFree => {
+                format!("has {self}")
+            }
             Self::Leaving => "the replica is being moved off".to_owned(),
             Self::GroupElsewhere { node, .. } => format!("is not {node}, where its group runs"),
             Self::HasReplica
@@ -202,6 +207,7 @@ impl fmt::Display for NodeRefusal {
             Self::NoCapacity { resource } => write!(f, "not enough free {resource}"),
             Self::PortTaken { port } => write!(f, "port {port} in use"),
             Self::NoPortFree => f.write_str("no free port"),
+            Self::ClusterNetwork { why } => write!(f, "no cluster network: {why}"),
             Self::MaxPerNode => f.write_str("max_per_node reached"),
             Self::MissingCompanion { job } => write!(f, "no replica of {job} (placement.with)"),
             Self::GroupElsewhere { group, node } => {
@@ -308,6 +314,11 @@ pub(super) fn refusal_of_job(spec: &JobSpec, node: &Node) -> Option<NodeRefusal>
         if let Some((option, needs)) = node.unsupported_option(task) {
             return Some(NodeRefusal::Option { option, needs });
         }
+        if task.has_cluster_network()
+            && let Err(why) = node.network_support()
+        {
+            return Some(NodeRefusal::ClusterNetwork { why: why.to_owned() });
+        }
         for mount in &task.volumes {
             if let VolumeSource::Path(path) = &mount.source
                 && !mount.is_public()
@@ -354,7 +365,11 @@ pub(super) fn static_job_refusal(
     if let Some(until) = node.probation_until {
         return Some(NodeRefusal::Probation { until });
     }
-    refusal_when_empty(state, spec, node)
+    refusal_when_empty(state, spec, node).or_else(|| {
+        // Not a matter of use: stopping a replica does not free its address at once.
+        let why = spec.cluster_task().and_then(|_| state.networks().shortage(&node.name))?;
+        Some(NodeRefusal::ClusterNetwork { why: why.to_owned() })
+    })
 }
 
 /// Why a node can't take the replica because of its current use.
@@ -398,4 +413,29 @@ pub(super) fn usage_refusal(
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
+    use crate::model::job::{SharedNetwork, TaskRuntime, TaskSpec};
+
+    #[test]
+    fn a_node_without_cluster_networks_gives_its_reason() {
+        let mut task = TaskSpec::new("a".parse().unwrap(), TaskRuntime::Process);
+        let network = SharedNetwork { cluster: true, ..SharedNetwork::default() };
+        task.options.networks.insert("n".parse().unwrap(), network);
+        let spec = JobSpec::new("a".parse().unwrap(), JobKind::System, vec![task]);
+        let refusal = |version: &str, support: &str| {
+            let mut node = Node::example("n1");
+            node.version = version.into();
+            node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+            node.attributes.insert(SUPPORT_ATTRIBUTE.into(), support.into());
+            refusal_of_job(&spec, &node).map(|why| why.to_string()).unwrap_or_default()
+        };
+        assert_eq!(refusal("0.3.0", "kernel"), "");
+        assert_eq!(refusal("0.3.0", "no: not root"), "no cluster network: not root");
+        assert_eq!(refusal("0.2.0", "kernel"), "no scope: cluster without a newer agent");
+    }
 }

@@ -53,7 +53,7 @@ pub(crate) fn redirect(leadership: &Leadership, me: u64) -> Status {
 }
 
 /// Waits for the first message of a stream, with a timeout.
-async fn first_message<T>(inbound: &mut Streaming<T>, what: &str) -> Result<T, Status> {
+pub(crate) async fn first_message<T>(inbound: &mut Streaming<T>, what: &str) -> Result<T, Status> {
     match timeout(Duration::from_millis(AGENT_HELLO_TIMEOUT_MS), inbound.message()).await {
         Ok(Ok(Some(message))) => Ok(message),
         Ok(Ok(None)) => Err(Status::invalid_argument(format!("the stream ended before {what}"))),

@@ -203,6 +203,7 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
         Some(v1::session_request::Kind::OneOff(one_off)) => {
             custom_exec(one_off.command.as_ref().ok_or("the command is empty")?).map(|()| node)
         }
+        Some(v1::session_request::Kind::NetworkCheck(_)) => Ok(node),
         Some(v1::session_request::Kind::Volume(volume)) => {
             if volume.name.is_empty() && volume.action() == v1::VolumeAction::List {
                 return Ok(node);
@@ -230,7 +231,10 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
 /// Whether a session is about a node, and names no allocation.
 fn concerns_node(request: &v1::SessionRequest) -> bool {
     use v1::session_request::Kind;
-    matches!(request.kind, Some(Kind::Find(_) | Kind::OneOff(_) | Kind::Volume(_)))
+    matches!(
+        request.kind,
+        Some(Kind::Find(_) | Kind::NetworkCheck(_) | Kind::OneOff(_) | Kind::Volume(_))
+    )
 }
 
 fn command(words: &[String]) -> Result<(), String> {

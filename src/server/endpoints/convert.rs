@@ -184,6 +184,13 @@ fn replica(
     let spec = job.spec_of(alloc.version);
     let port = |port: &crate::model::job::PortSpec| {
         let number = *alloc.grant.ports.get(&port.name)?;
+        if let Some(address) = alloc.grant.address.filter(|_| spec.is_cluster_port(port)) {
+            return Some(v1::ReplicaPort {
+                port: ports.index(&port.name, port.protocol),
+                number: u32::from(port.container.unwrap_or(number)),
+                host: address.to_string(),
+            });
+        }
         let own = spec.tasks.iter().find_map(|task| task.options.addresses.get(&port.name));
         Some(v1::ReplicaPort {
             port: ports.index(&port.name, port.protocol),

@@ -133,6 +133,7 @@ impl ApplyContext<'_> {
         let at = self.stamp.at;
         self.state.next_alloc += 1;
         let alloc = AllocId(self.state.next_alloc);
+        let address = self.state.networks.lease(&task.spec, &row.node, alloc);
         self.state.put_alloc(Allocation {
             id: alloc,
             job: row.job.clone(),
@@ -144,6 +145,7 @@ impl ApplyContext<'_> {
                 gpus: row.gpus,
                 generation: self.stamp.index,
                 attempt: Some(Arc::new(attempt)),
+                address,
                 isolated_as: self.state.isolated_as(&row.job),
                 images: self.state.choices_with_pins(
                     &run.steps[usize::from(step)].images,

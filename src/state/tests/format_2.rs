@@ -101,6 +101,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             crate::model::anomaly::Anomaly::example("web".parse().unwrap(), 0).into(),
         ])
         .into(),
+        super::networks::changes(1, 1).remove(0),
         super::autoscale::submit("web"),
         super::autoscale::decide("web", 1, 1, 2),
         super::checks::changes(1, 1)[0].clone(),

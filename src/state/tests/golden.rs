@@ -167,6 +167,7 @@ fn options_are_read_back_and_need_format_2() {
                     gateway: Some("10.5.0.1".into()),
                     ip_range: Some("10.5.1.0/24".into()),
                 }],
+                ..SharedNetwork::default()
             },
         )]
         .into(),

@@ -3,6 +3,8 @@
 use std::sync::LazyLock;
 
 use orch::model::agent::LegacyDomain;
+use orch::model::cluster_network::NetworkRange;
+use orch::model::cluster_network::topology::NodeTopology;
 use orch::network::Services;
 use orch::network::dns::{QueryContext, QueryOutcome, answer};
 use orch::rpc::v1;
@@ -30,8 +32,20 @@ static SERVICES: LazyLock<(Services, LegacyDomain)> = LazyLock::new(|| {
     (services, "marathon.mesos".parse().expect("a domain"))
 });
 
+/// The range and the members of cluster networks, from which their names are answered.
+fn feed_topology(data: &[u8]) {
+    let (text, mut topology) = (String::from_utf8_lossy(data), NodeTopology::default());
+    if let Ok(range) = text.parse::<NetworkRange>() {
+        assert!(range.blocks().len() >= 4, "{range}");
+    }
+    if !orch::rpc::unpack(data).is_ok_and(|delta| topology.apply(delta)) {
+        assert_eq!(topology.resolve([10, 192, 0, 2].into(), &text), None);
+    }
+}
+
 /// A question: its answer belongs to it, and is no larger than the caller can take.
 pub fn feed(data: &[u8]) {
+    feed_topology(data);
     let (services, legacy) = &*SERVICES;
     for (tcp, near) in [(false, true), (true, true), (false, false)] {
         match answer(services, legacy, QueryContext { tcp, is_local: near, random: 7 }, data) {

@@ -1,0 +1,192 @@
+//! Receives the node's topology from the leader, acknowledges it, and announces the node's keys.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use orch_overlay::Backend;
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+
+use super::handle::{ClusterNetwork, DataPath};
+use super::node::{NodeNetwork, NodeParts, set_support};
+use super::saved::FILE;
+use crate::agent::link::{LEADER_KEY, reconnect_backoff};
+use crate::env::Env;
+use crate::limits::TOPOLOGY_BYTES_MAX;
+use crate::model::agent::Config;
+use crate::model::cluster_network::topology::{NetworkHello, NodeTopology};
+use crate::model::cluster_network::{PROXY_ATTRIBUTE, Tunnel};
+use crate::model::node::NodeSpec;
+use crate::net::{KeepAlive, MemberClient};
+use crate::network::dns::Dns;
+use crate::rpc;
+use crate::rpc::v1::NetworkReport;
+use crate::rpc::v1::networks_client::NetworksClient;
+
+/// Timeout for connecting, and interval of keep-alives.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which rules and routes that other programs have removed are restored.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Keeps this node on its cluster networks.
+#[derive(Clone)]
+pub(crate) struct NetworkFollower {
+    env: Env,
+    node: Arc<Mutex<NodeNetwork>>,
+    handle: ClusterNetwork,
+    spec: watch::Receiver<NodeSpec>,
+    tunnel: watch::Receiver<Option<Tunnel>>,
+    /// Whether it connects without waiting for a replica.
+    is_needed: bool,
+}
+
+fn support(config: &Config, spec: &NodeSpec) -> Result<Backend, String> {
+    if config.network.port == 0 {
+        return Err("disabled by --network-port 0".to_owned());
+    }
+    if spec.advertised_address().parse::<IpAddr>().is_err() {
+        return Err("the node's IP address is not known; set --attr ip=ADDRESS".to_owned());
+    }
+    orch_overlay::support().map_err(|error| error.to_string())
+}
+
+fn internal(error: impl std::fmt::Display) -> Status {
+    Status::internal(error.to_string())
+}
+
+impl NetworkFollower {
+    /// Sets the node's attributes. None if the node can't take part.
+    pub(crate) fn new(
+        config: &Config,
+        env: &Env,
+        spec: &watch::Sender<NodeSpec>,
+        dns: Option<Dns>,
+        handle: ClusterNetwork,
+    ) -> Option<Self> {
+        let support = support(config, &spec.borrow());
+        set_support(spec, support.as_ref().copied().map_err(String::as_str));
+        let backend = match support {
+            Ok(backend) => backend,
+            Err(why) => {
+                handle.path.send_replace(DataPath::Failed(why));
+                return None;
+            }
+        };
+        if config.network.proxy {
+            spec.send_modify(|spec| {
+                spec.attributes.insert(PROXY_ATTRIBUTE.to_owned(), "yes".to_owned());
+            });
+        }
+        let (announce, tunnel) = watch::channel(None);
+        let node = NodeNetwork::load(NodeParts {
+            settings: config.network,
+            backend,
+            file: config.data_dir.join(FILE),
+            clock: env.clock.clone(),
+            spec: spec.clone(),
+            dns,
+            handle: handle.clone(),
+            tunnel: announce,
+        });
+        let is_needed = config.network.proxy || node.is_used();
+        let node = Arc::new(Mutex::new(node));
+        Some(Self { env: env.clone(), node, handle, spec: spec.subscribe(), tunnel, is_needed })
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self, servers: watch::Receiver<Vec<String>>) {
+        if !self.is_needed {
+            self.handle.wanted.notified().await;
+        }
+        tokio::join!(self.maintain(), self.follow(servers));
+    }
+
+    /// For an agent that has stopped all its tasks.
+    pub(crate) async fn uninstall(self) {
+        if let Err(error) = self.on_node(NodeNetwork::uninstall).await {
+            tracing::warn!(%error, "can't remove the devices and rules of cluster networks");
+        }
+    }
+
+    async fn on_node(
+        &self,
+        work: impl FnOnce(&mut NodeNetwork) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let mut node = self.node.clone().lock_owned().await;
+        self.env.offload.run(move || work(&mut node)).await?
+    }
+
+    async fn maintain(&self) {
+        loop {
+            let is_used = self.node.lock().await.is_used();
+            if is_used {
+                // It logs its errors.
+                let _ = self.on_node(NodeNetwork::maintain).await;
+            }
+            tokio::time::sleep(REPAIR_INTERVAL).await;
+        }
+    }
+
+    async fn follow(&self, servers: watch::Receiver<Vec<String>>) {
+        let (mut backoff, mut term) = (reconnect_backoff(&self.env.clock), 0);
+        loop {
+            let (known, began) = (servers.borrow().clone(), Instant::now());
+            let mut next =
+                known.get(self.env.clock.random() as usize % known.len().max(1)).cloned();
+            // Any server, then the leader that it names.
+            for _ in 0..2 {
+                let Some(server) = next.take() else { break };
+                let Err(status) = self.follow_server(&server, &mut term).await else { break };
+                tracing::debug!(
+                    server,
+                    why = status.message(),
+                    "cluster networks are not followed"
+                );
+                if status.code() == Code::PermissionDenied && status.message().contains("revoked") {
+                    // Fails if there is no file.
+                    let _ = self.on_node(NodeNetwork::discard_keys).await;
+                }
+                let leader = status.metadata().get(LEADER_KEY);
+                next = leader.and_then(|value| value.to_str().ok()).map(str::to_owned);
+            }
+            backoff.reset_after(began.elapsed());
+            backoff.wait().await;
+        }
+    }
+
+    async fn follow_server(&self, server: &str, term: &mut u64) -> Result<(), Status> {
+        let members = MemberClient::new(&self.env.members, SERVER_TIMEOUT)
+            .keep_alive(KeepAlive::every(SERVER_TIMEOUT));
+        let mut client = NetworksClient::new(members.connect(server).await?)
+            .max_decoding_message_size(TOPOLOGY_BYTES_MAX);
+        let known = self.node.lock().await.topology.as_deref().map(NodeTopology::digests);
+        let NodeSpec { name: node, agent_id, .. } = self.spec.borrow().clone();
+        let hello = NetworkHello { node, agent_id, term: *term, known: known.unwrap_or_default() };
+        let hello = rpc::pack(&hello).map_err(internal)?.into();
+        let (reports, queue) = mpsc::channel(2);
+        reports.send(NetworkReport { hello, ..Default::default() }).await.map_err(internal)?;
+        let mut updates = client.follow(ReceiverStream::new(queue)).await?.into_inner();
+        let (mut tunnel, mut announced) = (self.tunnel.clone(), None);
+        loop {
+            let mut report = NetworkReport::default();
+            tokio::select! {
+                update = updates.message() => {
+                    let Some(update) = update? else { return Ok(()) };
+                    (*term, report.applied) = (update.term, update.position);
+                    self.on_node(move |node| node.update(&update)).await.map_err(internal)?;
+                }
+                changed = tunnel.changed() => changed.map_err(internal)?,
+            }
+            let current = *tunnel.borrow_and_update();
+            if let Some(new) = current.filter(|_| current != announced) {
+                report.tunnel = rpc::pack(&new).map_err(internal)?.into();
+                announced = current;
+            }
+            reports.send(report).await.map_err(internal)?;
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Gives runtimes and sessions the data path, once it is ready.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use orch_overlay::Overlay;
+use tokio::sync::{Notify, watch};
+
+use crate::agent::runtime::RuntimeError;
+use crate::model::cluster_network::topology::NodeTopology;
+use crate::model::name::AllocId;
+
+/// How long a start waits for its address.
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The state of the data path.
+#[derive(Debug, Clone, Default)]
+pub(super) enum DataPath {
+    #[default]
+    Unused,
+    /// With the topology that it has applied.
+    Running(Arc<Overlay>, Arc<NodeTopology>),
+    Failed(String),
+}
+
+/// The node's cluster networks. Clones refer to the same.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ClusterNetwork {
+    pub(super) path: watch::Sender<DataPath>,
+    /// A replica needs them.
+    pub(super) wanted: Arc<Notify>,
+}
+
+impl ClusterNetwork {
+    /// Waits until the data path has an allocation's address.
+    pub(crate) async fn ready(
+        &self,
+        alloc: AllocId,
+        address: Ipv4Addr,
+    ) -> Result<Arc<Overlay>, RuntimeError> {
+        self.wanted.notify_one();
+        let outcome = |path: &DataPath| match path {
+            DataPath::Running(overlay, topology) if topology.routes(address, alloc) => {
+                Some(Ok(overlay.clone()))
+            }
+            DataPath::Failed(why) => {
+                Some(Err(RuntimeError::Refused(format!("no cluster network: {why}"))))
+            }
+            _ => None,
+        };
+        let mut path = self.path.subscribe();
+        let found = path.wait_for(|path| outcome(path).is_some());
+        let found = tokio::time::timeout(READY_TIMEOUT, found).await;
+        found.ok().and_then(Result::ok).and_then(|path| outcome(&path)).unwrap_or_else(|| {
+            Err(RuntimeError::Failed(format!(
+                "timed out waiting for the leader to publish {address}"
+            )))
+        })
+    }
+}

@@ -1,0 +1,13 @@
+//! This node's part in cluster networks. Nothing connects or is created until a replica or a proxy
+//! needs it, and all is removed when the node's block is released.
+//!
+//! Start at `node`, which applies what `follow` receives. Runtimes use `handle`.
+
+mod check;
+mod follow;
+mod handle;
+mod node;
+mod saved;
+
+pub(crate) use self::follow::NetworkFollower;
+pub(crate) use self::handle::ClusterNetwork;

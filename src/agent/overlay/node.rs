@@ -1,0 +1,256 @@
+//! Converges the data path, the saved file and the node's attribute on the last topology. Blocks.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use orch_overlay::{Backend, Network, Overlay, Peer, Topology};
+use tokio::sync::watch;
+
+use super::handle::{ClusterNetwork, DataPath};
+use super::saved::{self, NodeKeys};
+use crate::clock::SharedClock;
+use crate::limits::NODE_TEXT_CHARS_MAX;
+use crate::model::cluster_network::topology::{NetworkMember, NodeTopology};
+use crate::model::cluster_network::{
+    AddressBlock, NetworkRange, NetworkSettings, SUPPORT_ATTRIBUTE, Tunnel,
+};
+use crate::model::node::NodeSpec;
+use crate::model::time::{Millis, Timestamp};
+use crate::network::dns::Dns;
+use crate::rpc::{self, v1};
+
+/// How long a node whose data path did not start takes no members.
+const FAILURE_HOLD: Millis = Millis::from_secs(300);
+
+/// Tells the scheduler whether this node takes members.
+pub(super) fn set_support(spec: &watch::Sender<NodeSpec>, support: Result<Backend, &str>) {
+    let mut value = match support {
+        Ok(Backend::Kernel) => "kernel".to_owned(),
+        Ok(Backend::Userspace) => "userspace".to_owned(),
+        Err(why) => format!("no: {}", why.replace(char::is_control, " ")),
+    };
+    value.truncate(value.floor_char_boundary(NODE_TEXT_CHARS_MAX));
+    spec.send_if_modified(|spec| {
+        spec.attributes.insert(SUPPORT_ATTRIBUTE.to_owned(), value.clone()) != Some(value)
+    });
+}
+
+/// Who may reach whom.
+fn data_path_topology(topology: &NodeTopology) -> Topology {
+    let peers = topology.peers().into_iter().map(|(block, peer)| Peer {
+        key: peer.tunnel.key,
+        next_key: peer.tunnel.next_key,
+        endpoint: SocketAddr::new(peer.host, peer.tunnel.port),
+        block: block.net(),
+    });
+    let mut networks = Vec::new();
+    for contents in topology.networks.values() {
+        let addresses = |keep: fn(&NetworkMember) -> bool| -> BTreeSet<Ipv4Addr> {
+            contents.members.iter().filter(|(_, one)| keep(one)).map(|(at, _)| *at).collect()
+        };
+        networks.push(Network {
+            members: addresses(|one| !one.is_caller),
+            callers: addresses(|one| one.is_caller),
+        });
+        let members = addresses(|one| one.exposed);
+        if !members.is_empty() {
+            let proxies = contents.peers.iter().filter(|(_, peer)| peer.proxy);
+            networks.push(Network {
+                members,
+                callers: proxies.map(|(block, _)| block.node_address()).collect(),
+            });
+        }
+    }
+    Topology { peers: peers.collect(), networks }
+}
+
+/// What does not change while the agent runs.
+pub(super) struct NodeParts {
+    pub(super) settings: NetworkSettings,
+    pub(super) backend: Backend,
+    pub(super) file: PathBuf,
+    pub(super) clock: SharedClock,
+    pub(super) spec: watch::Sender<NodeSpec>,
+    pub(super) dns: Option<Dns>,
+    pub(super) handle: ClusterNetwork,
+    /// What to announce; none until the data path works, so that no peer waits for this node.
+    pub(super) tunnel: watch::Sender<Option<Tunnel>>,
+}
+
+/// The node's keys, topology and data path.
+pub(super) struct NodeNetwork {
+    parts: NodeParts,
+    keys: Option<NodeKeys>,
+    /// The keys of a revoked node are not used again.
+    is_revoked: bool,
+    /// None until it was loaded or received.
+    pub(super) topology: Option<Arc<NodeTopology>>,
+    overlay: Option<Arc<Overlay>>,
+    /// Whether the host may have devices and rules of this agent.
+    is_installed: bool,
+    /// The topology is not applied and saved yet.
+    is_dirty: bool,
+    /// The last start that failed.
+    failed: Option<(Timestamp, NetworkRange)>,
+    last_error: Option<String>,
+}
+
+impl NodeNetwork {
+    pub(super) fn load(parts: NodeParts) -> Self {
+        let (keys, topology) = saved::load(&parts.file).unzip();
+        Self {
+            is_installed: parts.file.exists(),
+            parts,
+            keys,
+            is_revoked: false,
+            topology: topology.map(Arc::new),
+            overlay: None,
+            is_dirty: true,
+            failed: None,
+            last_error: None,
+        }
+    }
+
+    /// Whether [`Self::maintain`] has anything to do.
+    pub(super) fn is_used(&self) -> bool {
+        self.is_installed || self.failed.is_some()
+    }
+
+    /// Makes a revoked node that joins again announce a new key, also after a restart.
+    pub(super) fn discard_keys(&mut self) -> io::Result<()> {
+        self.is_revoked = true;
+        self.parts.tunnel.send_replace(None);
+        // An empty file still shows the next process that there are devices.
+        std::fs::File::options().write(true).truncate(true).open(&self.parts.file).map(drop)
+    }
+
+    /// Succeeds once the update is in effect, and would be after a restart.
+    pub(super) fn update(&mut self, update: &v1::NetworkUpdate) -> io::Result<()> {
+        let mut topology = self.topology.as_deref().cloned().unwrap_or_default();
+        topology.own = rpc::unpack(&update.own).map_err(io::Error::other)?;
+        for delta in &update.deltas {
+            if !topology.apply(rpc::unpack(delta).map_err(io::Error::other)?) {
+                return Err(io::Error::other("digest mismatch in an update"));
+            }
+        }
+        if std::mem::take(&mut self.is_revoked) {
+            self.keys = None;
+        }
+        (self.topology, self.is_dirty) = (Some(Arc::new(topology)), true);
+        self.maintain()
+    }
+
+    /// Retries what has failed, repairs the host, and rotates the key.
+    pub(super) fn maintain(&mut self) -> io::Result<()> {
+        let Some(topology) = self.topology.clone() else { return Ok(()) };
+        let result = match topology.own.block {
+            Some(block) => self.converge(block, &topology),
+            None => self.uninstall().and_then(|()| self.expire_failure(topology.own.range)),
+        };
+        let error = result.as_ref().err().map(ToString::to_string);
+        if let Some(error) = error.as_ref().filter(|_| error != self.last_error) {
+            tracing::warn!("can't configure cluster networks, and will keep trying: {error}");
+        }
+        self.last_error = error;
+        result
+    }
+
+    fn converge(&mut self, block: AddressBlock, topology: &Arc<NodeTopology>) -> io::Result<()> {
+        let (own, settings, now) = (topology.own, self.parts.settings, self.parts.clock.now());
+        let keys = match &self.keys {
+            Some(keys) => keys.advanced(settings.rotate_every, own.confirmed_key, now)?,
+            None => NodeKeys::generate(now)?,
+        };
+        let addresses = (own.range.net(), block.net());
+        if self.overlay.as_ref().is_some_and(|old| (old.range(), old.block()) != addresses) {
+            self.uninstall()?;
+        }
+        self.is_dirty |= self.keys.as_ref() != Some(&keys);
+        let overlay = match self.overlay.clone() {
+            Some(overlay) if !self.is_dirty => return overlay.repair(),
+            Some(overlay) => {
+                overlay.apply(&data_path_topology(topology))?;
+                overlay
+            }
+            None => self.start(block, topology, &keys)?,
+        };
+        self.parts.dns.iter().for_each(|dns| dns.set_topology(Some(topology.clone())));
+        self.parts.handle.path.send_replace(DataPath::Running(overlay.clone(), topology.clone()));
+        if let Err(error) = saved::save(&self.parts.file, &keys, topology) {
+            // A full disk must not stop repairs.
+            return overlay.repair().and(Err(error));
+        }
+        let tunnel = keys.tunnel(settings.port);
+        if self.keys.as_ref().map(|old| old.private().public()) != Some(tunnel.key) {
+            overlay.rotate(keys.private())?;
+        }
+        (self.keys, self.is_dirty) = (Some(keys), false);
+        self.parts.tunnel.send_if_modified(|known| known.replace(tunnel) != Some(tunnel));
+        Ok(())
+    }
+
+    fn start(
+        &mut self,
+        block: AddressBlock,
+        topology: &NodeTopology,
+        keys: &NodeKeys,
+    ) -> io::Result<Arc<Overlay>> {
+        let (parts, range) = (&self.parts, topology.own.range);
+        let config = orch_overlay::Config {
+            range: range.net(),
+            block: block.net(),
+            port: parts.settings.port,
+            key: keys.private(),
+            backend: parts.backend,
+        };
+        match Overlay::start(config, &data_path_topology(topology)) {
+            Ok(overlay) => {
+                set_support(&parts.spec, Ok(parts.backend));
+                (self.is_installed, self.failed, self.keys) = (true, None, Some(keys.clone()));
+                Ok(self.overlay.insert(Arc::new(overlay)).clone())
+            }
+            Err(error) => {
+                if !self.is_installed {
+                    // Fails if the host's devices are another agent's.
+                    let _ = orch_overlay::remove();
+                }
+                let why = error.to_string();
+                set_support(&parts.spec, Err(why.as_str()));
+                parts.handle.path.send_replace(DataPath::Failed(why));
+                self.failed = Some((parts.clock.now(), range));
+                Err(error)
+            }
+        }
+    }
+
+    fn expire_failure(&mut self, range: NetworkRange) -> io::Result<()> {
+        if let Some((at, tried)) = self.failed
+            && (tried != range || self.parts.clock.now().since(at) >= FAILURE_HOLD)
+            && orch_overlay::route_collisions(range.net())?.is_empty()
+        {
+            self.failed = None;
+            self.parts.handle.path.send_replace(DataPath::Unused);
+            set_support(&self.parts.spec, Ok(self.parts.backend));
+        }
+        Ok(())
+    }
+
+    /// Removes the data path and the file.
+    pub(super) fn uninstall(&mut self) -> io::Result<()> {
+        if self.overlay.take().is_some() {
+            self.parts.handle.path.send_replace(DataPath::Unused);
+            self.parts.dns.iter().for_each(|dns| dns.set_topology(None));
+        }
+        if self.is_installed {
+            orch_overlay::remove()?;
+            if self.parts.file.exists() {
+                std::fs::remove_file(&self.parts.file)?;
+            }
+            self.is_installed = false;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! `/v1/networks` and `/v1/tunnels`: cluster networks, and each node's part in them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::agents::check_release;
+use crate::audit::details::AuditDetails;
+use crate::context::{Context, Indexed, blocking};
+use crate::error::Problem;
+use crate::extract::{Params, PathParam};
+use crate::files;
+use crate::guard::ProjectScope;
+use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
+use crate::model::cluster_network::topology::PathResult;
+use crate::model::cluster_network::{AddressBlock, NetworkId};
+use crate::model::name::NodeName;
+use crate::model::node::{Node, NodeState};
+use crate::permissions::{Route, route};
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::session_request::Kind;
+use crate::rpc::v1::{NetworkCheckRequest, SessionRequest};
+use crate::server::networks::{NetworkCatalog, NetworkLayout};
+use crate::state::networks::NetworkChange;
+use crate::view::Page;
+use crate::view::network::{NetworkMemberRow, NetworkRow, PathRow, TunnelList, TunnelRow};
+use crate::view::query::{ProjectRead, Read};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_networks, Read, Job, List),
+    route!(list_tunnels, Read, Node, Cluster),
+    route!(check_paths, Read, Node, Cluster),
+];
+
+fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayout) -> NetworkRow {
+    let (contents, mut members, mut warnings) = (&layout.contents, Vec::new(), BTreeSet::new());
+    let has_proxy = contents.peers.values().any(|peer| peer.proxy);
+    for (address, member) in contents.members.iter().filter(|(_, one)| !one.is_caller) {
+        let node = state.alloc(member.alloc).map(|one| one.node.to_string()).unwrap_or_default();
+        if !contents.peers.contains_key(&AddressBlock::of(*address)) {
+            warnings.insert(format!("node {node} has no tunnel yet"));
+        }
+        if member.exposed && !has_proxy {
+            warnings.insert(format!(
+                "no proxy reaches {}; start an agent with --proxy or --network-proxy",
+                member.job.name
+            ));
+        }
+        members.push(NetworkMemberRow {
+            job: member.job.name.to_string(),
+            replica: member.index,
+            allocation: member.alloc.to_string(),
+            node,
+            address: address.to_string(),
+            aliases: member.aliases.clone(),
+            ready: member.ready,
+        });
+    }
+    let present: BTreeSet<_> = contents.members.values().map(|member| &member.job).collect();
+    for job in layout.allow.iter().filter(|job| !present.contains(job)) {
+        warnings.insert(format!(
+            "{job} is allowed, but has no address; run it with a cluster network of its own"
+        ));
+    }
+    NetworkRow {
+        project: id.project.to_string(),
+        name: id.name.to_string(),
+        members,
+        allow: layout.allow.iter().map(|job| format!("{}/{}", job.project, job.name)).collect(),
+        warnings: warnings.into_iter().collect(),
+    }
+}
+
+/// Cluster networks with their members, by project and name.
+#[utoipa::path(
+    get, path = "/v1/networks", tag = "jobs", params(ProjectRead),
+    responses((status = 200, body = Page<NetworkRow>)),
+)]
+pub(super) async fn list_networks(
+    State(context): State<Context>,
+    Params(query): Params<ProjectRead>,
+    listed: ProjectScope,
+) -> Result<Indexed<Page<NetworkRow>>, Problem> {
+    let view = context.view(query.consistency).await?;
+    listed.check_exists(&view.state)?;
+    blocking(&context, move || {
+        let catalog = NetworkCatalog::of(&view.state);
+        let visible = catalog.ids().filter(|id| listed.includes(&id.project));
+        let items = visible.map(|id| network_row(&view.state, id, &catalog.layout(id))).collect();
+        Indexed(view.applied_index, Page { items, next_cursor: None })
+    })
+    .await
+}
+
+fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
+    let (host, tunnel) = (state.networks().hosts().get(&node.name), state.tunnel(&node.name));
+    let leases = host.into_iter().flat_map(|host| host.leases.values());
+    let addresses = leases.filter(|id| state.alloc(**id).is_some_and(|one| !one.ended())).count();
+    let problems = [
+        (node.state != NodeState::Ready).then(|| node.state.as_str()),
+        node.network_support().err(),
+        (host.is_some() && tunnel.is_none()).then_some("no valid key announced"),
+        state.networks().shortage(&node.name),
+    ];
+    TunnelRow {
+        node: node.name.to_string(),
+        backend: node.network_support().ok().map(str::to_owned),
+        block: host.map(|host| host.block.net().to_string()),
+        port: tunnel.map(|tunnel| tunnel.port),
+        public_key: tunnel.map(|tunnel| STANDARD.encode(tunnel.key)),
+        addresses,
+        held: host.map_or(0, |host| host.leases.len()) - addresses,
+        problem: problems.into_iter().flatten().next().map(str::to_owned),
+    }
+}
+
+/// Each node's addresses and public key for cluster networks.
+#[utoipa::path(
+    get, path = "/v1/tunnels", tag = "nodes", params(Read),
+    responses((status = 200, body = TunnelList)),
+)]
+pub(super) async fn list_tunnels(
+    State(context): State<Context>,
+    Params(query): Params<Read>,
+) -> Result<Indexed<TunnelList>, Problem> {
+    let view = context.view(query.consistency).await?;
+    blocking(&context, move || {
+        let items = view.state.nodes().map(|node| tunnel_row(&view.state, node)).collect();
+        let range = view.state.networks().range().to_string();
+        Indexed(view.applied_index, TunnelList { range, items })
+    })
+    .await
+}
+
+/// Tests the paths from a node to its peers, with small and large packets.
+#[utoipa::path(
+    get, path = "/v1/tunnels/{name}/paths", tag = "nodes",
+    params(("name" = String, Path, description = "The node's name"), Read),
+    responses((status = 200, body = Page<PathRow>)),
+)]
+pub(super) async fn check_paths(
+    State(context): State<Context>,
+    PathParam(name): PathParam<NodeName>,
+    Params(query): Params<Read>,
+) -> Result<Json<Page<PathRow>>, Problem> {
+    let node = context.view(query.consistency).await?.state.node(&name).cloned();
+    let node = node.ok_or_else(|| Problem::not_found("node", &name))?;
+    check_release(&node, "orch network check")?;
+    let kind = Some(Kind::NetworkCheck(NetworkCheckRequest {}));
+    let request = SessionRequest { node: name.to_string(), kind, ..SessionRequest::default() };
+    let mut session = context.agents.open_session(request).await?;
+    // The agent begins no test after the first half.
+    let deadline = tokio::time::Instant::now() + Duration::from_millis(2 * NETWORK_CHECK_MS);
+    let mut items = Vec::new();
+    loop {
+        let frame = tokio::time::timeout_at(deadline, files::next(&mut session)).await;
+        let timed_out =
+            |_| Problem::from_agent("unreachable", format!("timed out waiting for node {name}"));
+        let result = match frame.map_err(timed_out)?? {
+            Frame::Exit(_) => return Ok(Json(Page { items, next_cursor: None })),
+            Frame::Stdout(bytes) if items.len() < NETWORK_NODES_MAX => {
+                crate::rpc::unpack(&bytes).ok()
+            }
+            _ => None,
+        };
+        let Some(PathResult { to, round_trip_micros, problem }) = result else {
+            return Err(Problem::from_agent(
+                "failed",
+                "unexpected response from the agent".to_owned(),
+            ));
+        };
+        items.push(PathRow {
+            from: name.to_string(),
+            to: Some(to.to_string()),
+            round_trip_micros,
+            problem,
+        });
+    }
+}
+
+impl AuditDetails for NetworkChange {
+    /// No request proposes it.
+    fn audit_details(&self) -> Value {
+        Value::Null
+    }
+}

@@ -1,0 +1,217 @@
+//! Networks that span hosts: their names, addresses and settings.
+//!
+//! A node has one block of the cluster's range. An allocation has one address of its node's block,
+//! `Grant::address`, for all its networks. `topology` has what agents know of them.
+
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::str::FromStr;
+
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+
+use super::job::{JobSpec, PortSpec, SharedNetwork, TaskSpec};
+use super::name::{NetworkName, ProjectName};
+use super::node::NodeSpec;
+use super::time::Millis;
+
+pub mod topology;
+
+/// The node attribute with the WireGuard implementation, or with `no: ` and the reason.
+pub const SUPPORT_ATTRIBUTE: &str = "network.cluster";
+/// The attribute of nodes whose host runs a proxy.
+pub const PROXY_ATTRIBUTE: &str = "network.proxy";
+
+/// A cluster network. It exists while it has members.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NetworkId {
+    pub project: ProjectName,
+    pub name: NetworkName,
+}
+
+impl fmt::Display for NetworkId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.project, self.name)
+    }
+}
+
+/// The addresses of one node, as their first 24 bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AddressBlock(pub u32);
+
+impl AddressBlock {
+    pub const PREFIX: u8 = 24;
+
+    /// The block that contains an address.
+    pub fn of(address: Ipv4Addr) -> Self {
+        Self(address.to_bits() >> 8)
+    }
+
+    /// Its address with this last byte.
+    pub fn address(self, last: u8) -> Ipv4Addr {
+        Ipv4Addr::from_bits((self.0 << 8) | u32::from(last))
+    }
+
+    /// The node's own address: the source of health checks and proxies.
+    pub fn node_address(self) -> Ipv4Addr {
+        self.address(1)
+    }
+
+    pub fn net(self) -> Ipv4Net {
+        Ipv4Net::new_assert(self.address(0), Self::PREFIX)
+    }
+}
+
+/// The addresses of all cluster networks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct NetworkRange(Ipv4Net);
+
+impl NetworkRange {
+    pub fn net(self) -> Ipv4Net {
+        self.0
+    }
+
+    /// The numbers of its blocks.
+    pub fn blocks(self) -> std::ops::Range<u32> {
+        AddressBlock::of(self.0.network()).0..AddressBlock::of(self.0.broadcast()).0 + 1
+    }
+}
+
+impl Default for NetworkRange {
+    /// Part of format 3: a state without a stored range has this one.
+    fn default() -> Self {
+        Self(Ipv4Net::new_assert(Ipv4Addr::new(10, 192, 0, 0), 11))
+    }
+}
+
+impl FromStr for NetworkRange {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_valid = |net: &Ipv4Net| {
+            (10..=22).contains(&net.prefix_len())
+                && net.trunc() == *net
+                && matches!(net.addr().octets()[0], 1..=126 | 128..=223)
+                && !net.contains(&Ipv4Addr::new(169, 254, 0, 0))
+                && !net.addr().is_link_local()
+        };
+        text.parse().ok().filter(is_valid).map(Self).ok_or_else(|| {
+            format!(
+                "{text:?} is not a valid range; use the first address of an IPv4 unicast range \
+                 with /10 to /22, for example 10.192.0.0/11"
+            )
+        })
+    }
+}
+
+impl fmt::Display for NetworkRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+impl TryFrom<String> for NetworkRange {
+    type Error = String;
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<NetworkRange> for String {
+    fn from(range: NetworkRange) -> Self {
+        range.to_string()
+    }
+}
+
+/// A public key of WireGuard.
+pub type TunnelKey = [u8; 32];
+
+/// A node's end of the tunnels, as its agent announces it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tunnel {
+    /// The UDP port.
+    pub port: u16,
+    pub key: TunnelKey,
+    /// The key that it changes to once all its peers know it.
+    pub next_key: Option<TunnelKey>,
+}
+
+impl Tunnel {
+    pub fn keys(self) -> impl Iterator<Item = TunnelKey> {
+        std::iter::once(self.key).chain(self.next_key)
+    }
+}
+
+/// An agent's settings for cluster networks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NetworkSettings {
+    /// The UDP port; 0: the node takes no part.
+    pub port: u16,
+    /// The age at which the key is replaced; zero: never.
+    pub rotate_every: Millis,
+    /// Whether a proxy runs on this host.
+    pub proxy: bool,
+}
+
+impl Default for NetworkSettings {
+    fn default() -> Self {
+        Self { port: 7402, rotate_every: Millis::from_secs(7 * 24 * 3600), proxy: false }
+    }
+}
+
+impl TaskSpec {
+    /// Its networks with `scope: cluster`.
+    pub fn cluster_networks(&self) -> impl Iterator<Item = (&NetworkName, &SharedNetwork)> {
+        self.options.networks.iter().filter(|(_, network)| network.cluster)
+    }
+
+    pub fn has_cluster_network(&self) -> bool {
+        self.cluster_networks().next().is_some()
+    }
+}
+
+impl JobSpec {
+    /// The task that has the allocation's address; a job has at most one.
+    pub fn cluster_task(&self) -> Option<&TaskSpec> {
+        self.tasks.iter().find(|task| task.has_cluster_network())
+    }
+
+    /// Whether a port is only reached at the allocation's address, and not published on the host:
+    /// its task is on a cluster network, and it names no port or address of the host.
+    pub fn is_cluster_port(&self, port: &PortSpec) -> bool {
+        let Some(owner) = self.cluster_task().filter(|_| port.host.is_none()) else { return false };
+        self.tasks.iter().any(|task| {
+            (task.name == owner.name || task.options.network_of.as_ref() == Some(&owner.name))
+                && task.ports.contains(port)
+                && !task.options.addresses.contains_key(&port.name)
+        })
+    }
+}
+
+impl NodeSpec {
+    /// Its WireGuard implementation.
+    ///
+    /// # Errors
+    /// Why it can't be on cluster networks.
+    pub fn network_support(&self) -> Result<&str, &str> {
+        let value = self.attributes.get(SUPPORT_ATTRIBUTE).map(String::as_str);
+        let value = value.ok_or("needs an agent of release 0.3 or later with Docker")?;
+        value.strip_prefix("no: ").map_or(Ok(value), Err)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_whole_blocks_of_unicast_addresses() {
+        assert_eq!(NetworkRange::default().blocks().len(), 8192);
+        let range: NetworkRange = "10.5.4.0/22".parse().unwrap();
+        let blocks: Vec<_> = range.blocks().map(|n| AddressBlock(n).net().to_string()).collect();
+        assert_eq!(blocks, ["10.5.4.0/24", "10.5.5.0/24", "10.5.6.0/24", "10.5.7.0/24"]);
+        for bad in ["", "10.0.0.0/8", "10.0.0.0/23", "10.5.3.0/22", "127.0.0.0/16", "fd00::/16"] {
+            assert!(bad.parse::<NetworkRange>().is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! What a node knows of its cluster networks, and the differences that keep it up to date.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{AddressBlock, NetworkId, NetworkRange, Tunnel, TunnelKey};
+use crate::name::{AllocId, JobId, NodeName};
+
+/// An allocation with an address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkMember {
+    pub alloc: AllocId,
+    pub job: JobId,
+    pub index: u32,
+    /// In lower case.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<String>,
+    /// Whether it receives traffic.
+    pub ready: bool,
+    /// Whether proxies may connect to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exposed: bool,
+    /// It is only admitted by `allow`: it connects to members, and has no name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_caller: bool,
+}
+
+/// A node on a network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkPeer {
+    pub node: NodeName,
+    /// The address of its host.
+    pub host: IpAddr,
+    pub tunnel: Tunnel,
+    /// Whether its host runs a proxy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxy: bool,
+}
+
+/// One network; the same for all its nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NetworkContents {
+    /// Identifies these contents, also to another leader; 0 if they are empty.
+    pub digest: u64,
+    pub members: BTreeMap<Ipv4Addr, Arc<NetworkMember>>,
+    pub peers: BTreeMap<AddressBlock, Arc<NetworkPeer>>,
+}
+
+/// A change of one network. A row without a value is removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkDelta {
+    pub network: NetworkId,
+    /// The digest that it applies to; 0: it replaces the contents.
+    pub from: u64,
+    /// The digest afterwards; 0: the node is no longer on the network.
+    pub to: u64,
+    pub members: Vec<(Ipv4Addr, Option<Arc<NetworkMember>>)>,
+    pub peers: Vec<(AddressBlock, Option<Arc<NetworkPeer>>)>,
+}
+
+fn changed_rows<K: Ord + Copy, V: Clone + PartialEq>(
+    old: &BTreeMap<K, V>,
+    new: &BTreeMap<K, V>,
+) -> Vec<(K, Option<V>)> {
+    let removed = old.keys().filter(|key| !new.contains_key(*key)).map(|key| (*key, None));
+    let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(*value));
+    removed.chain(changed.map(|(key, value)| (*key, Some(value.clone())))).collect()
+}
+
+fn put_rows<K: Ord, V>(map: &mut BTreeMap<K, V>, rows: Vec<(K, Option<V>)>) {
+    for (key, value) in rows {
+        match value {
+            Some(value) => map.insert(key, value),
+            None => map.remove(&key),
+        };
+    }
+}
+
+impl NetworkDelta {
+    pub fn between(network: &NetworkId, old: &NetworkContents, new: &NetworkContents) -> Self {
+        Self {
+            network: network.clone(),
+            from: old.digest,
+            to: new.digest,
+            members: changed_rows(&old.members, &new.members),
+            peers: changed_rows(&old.peers, &new.peers),
+        }
+    }
+
+    /// Replaces whatever a node has of the network.
+    pub fn whole(network: &NetworkId, contents: &NetworkContents) -> Self {
+        Self::between(network, &NetworkContents::default(), contents)
+    }
+}
+
+/// The part of an update that is about the receiving node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAddressing {
+    pub range: NetworkRange,
+    /// None while it needs none.
+    pub block: Option<AddressBlock>,
+    /// Its next key, once all its peers have applied it.
+    pub confirmed_key: Option<TunnelKey>,
+}
+
+/// The first message of an agent's stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkHello {
+    pub node: NodeName,
+    pub agent_id: u64,
+    /// The newest term in which it has received an update.
+    pub term: u64,
+    /// The digests of the networks that it has.
+    pub known: Vec<(NetworkId, u64)>,
+}
+
+/// All that one node knows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeTopology {
+    pub own: NodeAddressing,
+    pub networks: BTreeMap<NetworkId, Arc<NetworkContents>>,
+}
+
+impl NodeTopology {
+    /// Applies a change; false, and nothing is changed, if it was made for other contents.
+    #[must_use]
+    pub fn apply(&mut self, delta: NetworkDelta) -> bool {
+        let known = self.networks.get(&delta.network).map(|contents| contents.digest);
+        if delta.from != 0 && known != Some(delta.from) {
+            return false;
+        }
+        let old = self.networks.remove(&delta.network).filter(|_| delta.from != 0);
+        if delta.to != 0 {
+            let mut contents = Arc::unwrap_or_clone(old.unwrap_or_default());
+            contents.digest = delta.to;
+            put_rows(&mut contents.members, delta.members);
+            put_rows(&mut contents.peers, delta.peers);
+            self.networks.insert(delta.network, Arc::new(contents));
+        }
+        true
+    }
+
+    /// For [`NetworkHello::known`].
+    pub fn digests(&self) -> Vec<(NetworkId, u64)> {
+        self.networks.iter().map(|(id, contents)| (id.clone(), contents.digest)).collect()
+    }
+
+    /// The other nodes that it shares a network with.
+    pub fn peers(&self) -> BTreeMap<AddressBlock, &NetworkPeer> {
+        let all = self.networks.values().flat_map(|contents| &contents.peers);
+        let others = all.filter(|(block, _)| Some(**block) != self.own.block);
+        others.map(|(block, peer)| (*block, &**peer)).collect()
+    }
+
+    /// Whether an address is this allocation's, and its node's key is published.
+    pub fn routes(&self, address: Ipv4Addr, alloc: AllocId) -> bool {
+        self.networks.values().any(|contents| {
+            contents.members.get(&address).is_some_and(|member| member.alloc == alloc)
+                && contents.peers.contains_key(&AddressBlock::of(address))
+        })
+    }
+
+    /// The addresses of a name for the allocation at `from`: `db`, an alias, `0.db` or `a17.db`,
+    /// each also followed by `.PROJECT.orch`. None if its networks don't have the name.
+    pub fn resolve(&self, from: Ipv4Addr, name: &str) -> Option<Vec<Ipv4Addr>> {
+        let (name, project) = match name.strip_suffix(".orch").and_then(|n| n.rsplit_once('.')) {
+            Some((name, project)) => (name, Some(project)),
+            None => (name, None),
+        };
+        let visible = self.networks.iter().filter(|(id, contents)| {
+            contents.members.get(&from).is_some_and(|own| {
+                id.project.as_str() == project.unwrap_or(own.job.project.as_str())
+            })
+        });
+        let named = |name: &str| -> BTreeMap<Ipv4Addr, &NetworkMember> {
+            let members = visible.clone().flat_map(|(_, contents)| &contents.members);
+            members
+                .filter(|(_, one)| !one.is_caller)
+                .filter(|(_, one)| {
+                    one.job.name.as_str() == name || one.aliases.iter().any(|alias| alias == name)
+                })
+                .map(|(address, one)| (*address, &**one))
+                .collect()
+        };
+        let all = named(name);
+        if !all.is_empty() {
+            return Some(all.iter().filter(|(_, one)| one.ready).map(|(at, _)| *at).collect());
+        }
+        // Also while it is not ready: replicas of a database find each other to become ready.
+        let (replica, name) = name.split_once('.')?;
+        let (index, alloc) = (replica.parse::<u32>().ok(), replica.parse::<AllocId>().ok());
+        let (address, _) = named(name)
+            .into_iter()
+            .filter(|(_, one)| Some(one.index) == index || Some(one.alloc) == alloc)
+            .max_by_key(|(_, one)| (one.ready, one.alloc))?;
+        Some(vec![address])
+    }
+}
+
+/// The result of testing the path to one peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathResult {
+    pub to: NodeName,
+    /// None without a response.
+    pub round_trip_micros: Option<u64>,
+    /// What is wrong, and the likely cause.
+    pub problem: Option<String>,
+}

@@ -1,0 +1,190 @@
+//! Derives the members and nodes of each network from the state, again only for changed jobs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use crate::endpoints::convert::add_affected;
+use crate::model::cluster_network::topology::{NetworkContents, NetworkMember, NetworkPeer};
+use crate::model::cluster_network::{AddressBlock, NetworkId, PROXY_ATTRIBUTE};
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::NodeState;
+use crate::state::State;
+
+/// What the allocations of one job add to one network.
+#[derive(Debug, Default, PartialEq)]
+struct JobMembers {
+    members: Vec<(Ipv4Addr, Arc<NetworkMember>)>,
+    allow: BTreeSet<JobId>,
+}
+
+/// One network.
+#[derive(Debug, Default)]
+pub struct NetworkLayout {
+    /// Without a digest.
+    pub contents: NetworkContents,
+    /// The jobs that any member admits.
+    pub allow: BTreeSet<JobId>,
+    /// The blocks of its nodes, also of those that are no peers for lack of a key.
+    pub blocks: BTreeSet<AddressBlock>,
+}
+
+/// What a step of the catalog has changed.
+#[derive(Debug, Default)]
+pub(super) struct CatalogChanges {
+    pub(super) networks: BTreeSet<NetworkId>,
+    pub(super) jobs: BTreeSet<JobId>,
+    pub(super) peers: BTreeSet<AddressBlock>,
+    pub(super) proxies: bool,
+}
+
+/// All cluster networks.
+#[derive(Debug, Default)]
+pub struct NetworkCatalog {
+    last_event: Option<u64>,
+    jobs: BTreeMap<JobId, BTreeMap<NetworkId, JobMembers>>,
+    networks: BTreeMap<NetworkId, BTreeSet<JobId>>,
+    peers: BTreeMap<AddressBlock, Arc<NetworkPeer>>,
+    proxies: BTreeSet<AddressBlock>,
+}
+
+/// Whether a node needs the networks that have exposed members.
+pub(super) fn hosts_proxy(state: &State, node: &NodeName) -> bool {
+    state.node(node).is_some_and(|node| {
+        node.state == NodeState::Ready
+            && node.attributes.contains_key(PROXY_ATTRIBUTE)
+            && node.network_support().is_ok()
+    })
+}
+
+fn job_members(state: &State, id: &JobId) -> BTreeMap<NetworkId, JobMembers> {
+    let mut networks = BTreeMap::<NetworkId, JobMembers>::new();
+    let Some(job) = state.job(id) else { return networks };
+    for alloc in state.live_of(id) {
+        let Some(address) = alloc.grant.address else { continue };
+        let Some(spec) = state.spec_of(alloc) else { continue };
+        let Some(task) = spec.cluster_task() else { continue };
+        let ready = state.serves(job, alloc);
+        let exposed = spec
+            .ports()
+            .any(|port| job.spec().expose.contains_key(&port.name) && spec.is_cluster_port(port));
+        for (name, network) in task.cluster_networks() {
+            let member = NetworkMember {
+                alloc: alloc.id,
+                job: id.clone(),
+                index: alloc.index,
+                aliases: network.aliases.iter().map(|alias| alias.to_ascii_lowercase()).collect(),
+                ready,
+                exposed,
+                is_caller: false,
+            };
+            let key = NetworkId { project: id.project.clone(), name: name.clone() };
+            let entry = networks.entry(key).or_default();
+            entry.members.push((address, Arc::new(member)));
+            entry.allow.extend(network.allow.iter().cloned());
+        }
+    }
+    networks
+}
+
+impl NetworkCatalog {
+    pub fn of(state: &State) -> Self {
+        let mut catalog = Self::default();
+        catalog.advance(state);
+        catalog
+    }
+
+    /// The networks, by project and name.
+    pub fn ids(&self) -> impl Iterator<Item = &NetworkId> {
+        self.networks.keys()
+    }
+
+    /// Empty for a network without members.
+    pub fn layout(&self, id: &NetworkId) -> NetworkLayout {
+        let NetworkLayout { mut contents, mut allow, mut blocks } = NetworkLayout::default();
+        let jobs = self.networks.get(id).into_iter().flatten();
+        for part in jobs.filter_map(|job| self.jobs.get(job)?.get(id)) {
+            contents.members.extend(part.members.iter().cloned());
+            allow.extend(part.allow.iter().cloned());
+        }
+        let admitted = allow.iter().filter_map(|job| self.jobs.get(job)).flat_map(BTreeMap::values);
+        for (address, member) in admitted.flat_map(|part| &part.members) {
+            contents.members.entry(*address).or_insert_with(|| {
+                Arc::new(NetworkMember {
+                    aliases: Vec::new(),
+                    ready: false,
+                    exposed: false,
+                    is_caller: true,
+                    ..(**member).clone()
+                })
+            });
+        }
+        blocks.extend(contents.members.keys().copied().map(AddressBlock::of));
+        if contents.members.values().any(|member| member.exposed) {
+            blocks.extend(self.proxies.iter().copied());
+        }
+        contents.peers =
+            blocks.iter().filter_map(|at| Some((*at, self.peers.get(at)?.clone()))).collect();
+        NetworkLayout { contents, allow, blocks }
+    }
+
+    pub(super) fn peer(&self, block: AddressBlock) -> Option<&Arc<NetworkPeer>> {
+        self.peers.get(&block)
+    }
+
+    pub(super) fn advance(&mut self, state: &State) -> CatalogChanges {
+        let mut changes = CatalogChanges::default();
+        for id in self.affected_jobs(state) {
+            let (old, new) = (self.jobs.remove(&id).unwrap_or_default(), job_members(state, &id));
+            if old != new {
+                for network in old.keys().filter(|key| !new.contains_key(*key)) {
+                    self.networks.entry(network.clone()).or_default().remove(&id);
+                }
+                for network in new.keys() {
+                    self.networks.entry(network.clone()).or_default().insert(id.clone());
+                }
+                changes.networks.extend(old.keys().chain(new.keys()).cloned());
+                changes.jobs.insert(id.clone());
+            }
+            if !new.is_empty() {
+                self.jobs.insert(id, new);
+            }
+        }
+        self.networks.retain(|_, jobs| !jobs.is_empty());
+        self.last_event = Some(state.last_event());
+        self.update_peers(state, &mut changes);
+        changes
+    }
+
+    fn affected_jobs(&self, state: &State) -> BTreeSet<JobId> {
+        let (hosts, mut jobs) = (state.networks().hosts(), BTreeSet::new());
+        let since = self.last_event.filter(|_| !hosts.is_empty());
+        let events = since.and_then(|since| state.events_after(since).ok());
+        let is_complete = events.is_some_and(|events| {
+            events.iter().all(|record| add_affected(state, &record.event, &mut jobs))
+        });
+        if !is_complete {
+            let leases = hosts.values().flat_map(|host| host.leases.values());
+            jobs.extend(leases.filter_map(|id| Some(state.alloc(*id)?.job.clone())));
+            jobs.extend(self.jobs.keys().cloned());
+        }
+        jobs
+    }
+
+    fn update_peers(&mut self, state: &State, changes: &mut CatalogChanges) {
+        let (mut old, mut proxies) = (std::mem::take(&mut self.peers), BTreeSet::new());
+        for (name, row) in state.networks().hosts() {
+            let proxy = hosts_proxy(state, name);
+            proxies.extend(proxy.then_some(row.block));
+            let host = state.node(name).and_then(|node| node.advertised_address().parse().ok());
+            let Some((host, tunnel)) = host.zip(state.tunnel(name)) else { continue };
+            let peer = NetworkPeer { node: name.clone(), host, tunnel, proxy };
+            let same = old.remove(&row.block).filter(|old| **old == peer);
+            changes.peers.extend(same.is_none().then_some(row.block));
+            self.peers.insert(row.block, same.unwrap_or_else(|| Arc::new(peer)));
+        }
+        changes.peers.extend(old.into_keys());
+        changes.proxies = proxies != self.proxies;
+        self.proxies = proxies;
+    }
+}

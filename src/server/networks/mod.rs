@@ -1,0 +1,15 @@
+//! The leader's side of cluster networks: sends each node the networks that it is on, and frees
+//! addresses that no node routes any more.
+//!
+//! Acknowledgements stay in the leader's memory; a new leader frees nothing older until all peers
+//! have acknowledged to it. Start at `hub`, which does no I/O.
+
+mod catalog;
+mod hub;
+mod service;
+#[cfg(test)]
+mod tests;
+
+pub use self::catalog::{NetworkCatalog, NetworkLayout};
+pub use self::hub::NetworkHub;
+pub use self::service::NetworkService;

@@ -1,0 +1,272 @@
+//! The hub with a real state, and nodes that apply its updates.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use tokio::sync::Notify;
+
+use super::NetworkHub;
+use crate::model::access::{MemberId, MemberRole};
+use crate::model::allocation::{AllocReport, AllocStatus, Health};
+use crate::model::cluster_network::topology::NodeTopology;
+use crate::model::cluster_network::{NetworkRange, PROXY_ATTRIBUTE, SUPPORT_ATTRIBUTE, Tunnel};
+use crate::model::name::{AllocId, NodeName};
+use crate::model::node::{Node, NodeState};
+use crate::model::reason::Reason;
+use crate::model::time::Timestamp;
+use crate::rpc;
+use crate::state::access::AccessChange;
+use crate::state::networks::{AnnouncedTunnel, NetworkChange};
+use crate::state::projects::ProjectChange;
+use crate::state::{Command, Placement, Placements, Stamp, State};
+
+const SHOP: &str = "networks: { shop: { scope: cluster } }";
+const OTHER: &str = "networks: { other: { scope: cluster } }";
+
+fn name(node: u8) -> NodeName {
+    format!("n{node}").parse().unwrap()
+}
+
+/// Nodes 1 to 4; the last has a proxy.
+#[derive(Default)]
+struct Cluster {
+    state: State,
+    hub: NetworkHub,
+    streams: BTreeMap<u8, Arc<Notify>>,
+    nodes: BTreeMap<u8, NodeTopology>,
+    /// Each difference that was sent.
+    sent: Vec<bytes::Bytes>,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut cluster = Self::default();
+        cluster.apply(Command::RaiseFormat { format: 3 });
+        for node in 1..=4 {
+            cluster.register(node);
+            cluster.connect(node);
+        }
+        cluster
+    }
+
+    fn apply(&mut self, command: Command) {
+        let index = self.state.stamp().index + 1;
+        self.state.apply(Stamp { index, at: Timestamp(index) }, &command.into()).reply.unwrap();
+    }
+
+    fn register(&mut self, node: u8) {
+        let mut spec = Node::example(name(node).as_str()).spec;
+        spec.attributes.insert(SUPPORT_ATTRIBUTE.into(), "kernel".into());
+        spec.attributes.extend((node == 4).then(|| (PROXY_ATTRIBUTE.to_owned(), "yes".to_owned())));
+        self.apply(Command::RegisterNode { spec });
+    }
+
+    fn connect(&mut self, node: u8) {
+        let known = self.nodes.entry(node).or_default().digests();
+        self.streams.insert(node, self.hub.subscribe(&name(node), known));
+        self.announce(node, None);
+    }
+
+    fn announce(&mut self, node: u8, next_key: Option<[u8; 32]>) {
+        let tunnel = Tunnel { port: 7402, key: [node; 32], next_key };
+        self.hub.announce(&name(node), AnnouncedTunnel { tunnel, issue: 0 });
+        self.settle();
+    }
+
+    fn lose(&mut self, node: u8) {
+        self.streams.remove(&node);
+        let (node, state, reason) = (name(node), NodeState::Lost, Reason::NONE);
+        let agent_id = self.state.node(&node).unwrap().agent_id;
+        self.apply(Command::SetNodeState { node, agent_id, state, reason });
+        self.settle();
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..4 {
+            self.hub.advance(&self.state);
+            for (node, wake) in &self.streams {
+                if wake.notified().now_or_never().is_none() {
+                    continue;
+                }
+                let update = self.hub.update(&name(*node));
+                let topology = self.nodes.get_mut(node).unwrap();
+                topology.own = rpc::unpack(&update.own).unwrap();
+                assert!(update.deltas.iter().all(|one| topology.apply(rpc::unpack(one).unwrap())));
+                self.hub.acknowledge(&name(*node), update.position);
+                self.sent.extend(update.deltas);
+            }
+            let mut edits = self.hub.edits(&self.state, NetworkRange::default());
+            edits.extend(self.hub.sweep(&self.state, self.state.stamp().at));
+            self.apply(NetworkChange(edits).into());
+        }
+    }
+
+    /// Runs the only replica of a job.
+    fn run(&mut self, job: &str, keys: &str, node: u8) -> (AllocId, Ipv4Addr) {
+        let (project, job) = job.split_once('/').unwrap_or(("default", job));
+        let text = format!("{{ job: {job}, project: {project}, image: a, replicas: 1, {keys} }}");
+        let spec = orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0);
+        let (job, ports) = (spec.id(), spec.ports().map(|_| 20_000).collect());
+        if self.state.job(&job).is_none() {
+            self.apply(Command::SubmitJob { spec: spec.into(), if_version: None });
+        }
+        let mut rows = Placements::default();
+        let (node, gpus) = (name(node), Vec::new());
+        rows.push(Placement {
+            job,
+            version: 1,
+            index: 0,
+            node,
+            ports,
+            gpus,
+            previous: None,
+            step: None,
+        });
+        self.apply(Command::Place(Box::new(rows)));
+        let alloc = self.state.allocs().max_by_key(|alloc| alloc.id).unwrap().clone();
+        self.report(alloc.id, AllocStatus::Running);
+        (alloc.id, alloc.grant.address.unwrap())
+    }
+
+    fn report(&mut self, id: AllocId, status: AllocStatus) {
+        let alloc = self.state.alloc(id).unwrap();
+        let (node, generation) = (alloc.node.clone(), alloc.grant.generation);
+        let agent_id = self.state.node(&node).unwrap().agent_id;
+        let (health, tasks, message) = (Health::Healthy, BTreeMap::new(), String::new());
+        let reports =
+            vec![AllocReport { id, generation, status, health, ready: true, tasks, message }];
+        self.apply(Command::ReportAllocs { node, agent_id, reports });
+        self.settle();
+    }
+
+    fn peers(&self, node: u8) -> Vec<&str> {
+        self.nodes[&node].peers().into_values().map(|peer| peer.node.as_str()).collect()
+    }
+
+    fn leases(&self, node: u8) -> Option<usize> {
+        self.state.networks().hosts().get(&name(node)).map(|host| host.leases.len())
+    }
+}
+
+#[test]
+fn names_follow_a_replica_that_is_replaced() {
+    let mut cluster = Cluster::new();
+    let keys = "networks: { shop: { scope: cluster, aliases: [SQL] } }";
+    let ((_, web), (old, _)) = (cluster.run("web", SHOP, 1), cluster.run("db", keys, 2));
+    cluster.report(old, AllocStatus::Failed);
+    assert_eq!(cluster.nodes[&1].resolve(web, "db"), None);
+    let (new, db) = cluster.run("db", keys, 3);
+    for name in ["db", "sql", "0.db", "0.sql.default.orch", "db.default.orch", "a3.db"] {
+        assert_eq!(cluster.nodes[&1].resolve(web, name), Some(vec![db]), "{name}");
+    }
+    cluster.report(new, AllocStatus::Starting);
+    assert_eq!(cluster.nodes[&1].resolve(web, "db"), Some(Vec::new()));
+    assert_eq!(cluster.nodes[&1].resolve(web, "0.db"), Some(vec![db]));
+    assert_eq!(cluster.nodes[&2], NodeTopology::default());
+}
+
+#[test]
+fn a_replica_on_two_shared_networks_is_listed_once() {
+    let mut cluster = Cluster::new();
+    let both = "networks: { a: { scope: cluster }, b: { scope: cluster } }";
+    let ((_, web), (_, db)) = (cluster.run("web", both, 1), cluster.run("db", both, 2));
+    assert_eq!(cluster.nodes[&1].resolve(web, "db"), Some(vec![db]));
+}
+
+#[test]
+fn names_and_the_address_return_with_a_lost_node() {
+    let mut cluster = Cluster::new();
+    let ((_, web), (id, db)) = (cluster.run("web", SHOP, 1), cluster.run("db", SHOP, 2));
+    cluster.lose(2);
+    assert_eq!((cluster.nodes[&1].resolve(web, "db"), cluster.leases(2)), (None, Some(1)));
+    cluster.register(2);
+    cluster.connect(2);
+    cluster.report(id, AllocStatus::Running);
+    assert_eq!(cluster.nodes[&1].resolve(web, "db"), Some(vec![db]));
+    assert_eq!(cluster.nodes[&1].networks, cluster.nodes[&2].networks);
+}
+
+#[test]
+fn a_removed_node_leaves_no_member_and_no_block() {
+    let mut cluster = Cluster::new();
+    cluster.run("web", SHOP, 1);
+    let (id, db) = cluster.run("db", SHOP, 2);
+    cluster.lose(2);
+    cluster.apply(Command::RemoveNode { node: name(2) });
+    cluster.settle();
+    assert!(!cluster.nodes[&1].routes(db, id) && cluster.leases(2).is_none());
+    cluster.run("db", SHOP, 3);
+    assert_eq!(cluster.nodes[&3].own.block, cluster.nodes[&2].own.block);
+    assert_eq!(cluster.peers(1), ["n3"]);
+}
+
+#[test]
+fn an_address_is_held_until_each_peer_has_dropped_it_or_is_lost() {
+    let mut cluster = Cluster::new();
+    cluster.run("web", SHOP, 1);
+    let ((db, _), (other, _)) = (cluster.run("db", SHOP, 2), cluster.run("x", OTHER, 3));
+    cluster.streams.remove(&1);
+    cluster.report(db, AllocStatus::Failed);
+    cluster.report(other, AllocStatus::Failed);
+    assert_eq!((cluster.leases(2), cluster.leases(3)), (Some(1), None));
+    cluster.hub = NetworkHub::default();
+    cluster.connect(2);
+    assert_eq!(cluster.leases(2), Some(1));
+    cluster.lose(1);
+    assert_eq!(cluster.leases(2), None);
+}
+
+#[test]
+fn a_change_is_encoded_once_and_a_new_leader_repeats_nothing() {
+    let mut cluster = Cluster::new();
+    let (web, _) = cluster.run("web", SHOP, 1);
+    cluster.run("db", SHOP, 2);
+    cluster.run("x", OTHER, 3);
+    cluster.sent.clear();
+    cluster.report(web, AllocStatus::Starting);
+    cluster.hub = NetworkHub::default();
+    (1..=4).for_each(|node| cluster.connect(node));
+    assert_eq!(cluster.sent.len(), 2);
+    assert_eq!(cluster.sent[0].as_ptr(), cluster.sent[1].as_ptr());
+}
+
+#[test]
+fn only_members_admitted_jobs_and_proxies_know_a_network() {
+    let mut cluster = Cluster::new();
+    let (_, db) = cluster.run("db", "networks: { shop: { scope: cluster, allow: [blog/web] } }", 1);
+    let change = ProjectChange::Create { edit: Box::default(), inactive: false, by: "a".into() };
+    cluster.apply(Command::ChangeProject { project: "blog".parse().unwrap(), change });
+    let (_, web) = cluster.run("blog/web", OTHER, 2);
+    let (_, stranger) = cluster.run("blog/x", SHOP, 2);
+    cluster.run("y", OTHER, 3);
+    assert_eq!(cluster.nodes[&2].resolve(web, "db.default.orch"), Some(vec![db]));
+    assert_eq!(cluster.nodes[&2].resolve(web, "db"), None);
+    assert_eq!(cluster.nodes[&2].resolve(stranger, "db.default.orch"), None);
+    assert_eq!(cluster.nodes[&1].resolve(db, "web"), None);
+    assert_eq!([1, 3, 4].map(|node| cluster.peers(node)), [vec!["n2"], vec![], vec![]]);
+
+    let keys = format!("{OTHER}, ports: {{ http: 80 }}, expose: {{ http: {{ host: a.example }} }}");
+    let (_, site) = cluster.run("site", &keys, 3);
+    assert_eq!([3, 4].map(|node| cluster.peers(node)), [["n4"], ["n3"]]);
+    let service = crate::endpoints::convert::service(&cluster.state, &"site".parse().unwrap());
+    let port = &service.replicas[0].ports[0];
+    assert_eq!((&port.host, port.number), (&site.to_string(), 80));
+}
+
+#[test]
+fn a_next_key_is_confirmed_once_all_peers_have_it_and_a_revoked_one_is_dropped() {
+    let mut cluster = Cluster::new();
+    cluster.run("web", SHOP, 1);
+    cluster.run("db", SHOP, 2);
+    cluster.streams.remove(&2);
+    cluster.announce(1, Some([9; 32]));
+    assert_eq!(cluster.nodes[&1].own.confirmed_key, None);
+    cluster.connect(2);
+    assert_eq!(cluster.nodes[&1].own.confirmed_key, Some([9; 32]));
+    let member = MemberId { role: MemberRole::Agent, name: "n2".into() };
+    cluster.apply(Command::ChangeAccess(Box::new(AccessChange::Revoke { member })));
+    cluster.settle();
+    assert!(cluster.peers(1).is_empty() && cluster.state.tunnel(&name(2)).is_none());
+}

@@ -1,0 +1,309 @@
+//! Cluster networks: each node's block of addresses, its leases and its public keys.
+//!
+//! A placement takes a lease. It outlives its allocation, until the leader has seen that no node
+//! routes the address any more. Who is on which network follows from the allocations.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use super::format::THIRD;
+use super::table::{Change, Table};
+use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
+use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX};
+use crate::model::access::{MemberId, MemberRole};
+use crate::model::allocation::Allocation;
+use crate::model::cluster_network::{AddressBlock, NetworkRange, Tunnel, TunnelKey};
+use crate::model::job::JobSpec;
+use crate::model::name::{AllocId, NodeName};
+
+/// A tunnel, with the certificate that announced it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnouncedTunnel {
+    pub tunnel: Tunnel,
+    /// The certificate's issue; 0 without one.
+    pub issue: u64,
+}
+
+/// A node that has a block.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkHost {
+    pub block: AddressBlock,
+    pub announced: Option<AnnouncedTunnel>,
+    /// By the last byte of the address.
+    pub leases: BTreeMap<u8, AllocId>,
+}
+
+impl NetworkHost {
+    fn keys(&self) -> impl Iterator<Item = TunnelKey> {
+        self.announced.into_iter().flat_map(|one| one.tunnel.keys())
+    }
+}
+
+/// One change of the table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NetworkEdit {
+    /// Only while no node has a block.
+    SetRange(NetworkRange),
+    /// For the node of a proxy.
+    AssignBlock(NodeName),
+    SetTunnel(NodeName, AnnouncedTunnel),
+    /// Frees the address of an ended allocation.
+    ReleaseAddress(NodeName, AllocId),
+    /// Frees a block without leases, and drops the node's keys.
+    ReleaseBlock(NodeName),
+}
+
+/// The leader's changes. Those that no longer fit the state are skipped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkChange(pub Vec<NetworkEdit>);
+
+impl Change for NetworkChange {
+    fn name(&self) -> &'static str {
+        "change_networks"
+    }
+
+    fn format(&self) -> u32 {
+        THIRD
+    }
+
+    fn base_work(&self, _state: &State) -> u64 {
+        self.0.len() as u64 * cost::JOB
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        if self.0.len() > NETWORK_CHANGES_MAX {
+            let message = format!("more than {NETWORK_CHANGES_MAX} network changes in one command");
+            return Err(Rejected::new(RejectedCode::TooLarge, message));
+        }
+        for edit in &self.0 {
+            if context.state.accepts_network_edit(edit) {
+                context.state.networks.edit(edit);
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl From<NetworkChange> for Command {
+    fn from(change: NetworkChange) -> Self {
+        Self::ChangeNetworks(Box::new(change))
+    }
+}
+
+/// The table of cluster networks.
+#[derive(Debug, Clone, Default)]
+pub struct NetworkTable {
+    range: NetworkRange,
+    hosts: OrdMap<NodeName, Arc<NetworkHost>>,
+    /// Index: the blocks in use.
+    blocks: OrdSet<u32>,
+    /// Index: the free blocks that follow one in use, so that finding one needs no scan.
+    gaps: OrdSet<u32>,
+    /// Index: the node of each key.
+    keys: OrdMap<TunnelKey, NodeName>,
+}
+
+impl NetworkTable {
+    pub fn range(&self) -> NetworkRange {
+        self.range
+    }
+
+    /// The nodes with a block, by name. One may have been removed from the cluster.
+    pub fn hosts(&self) -> &OrdMap<NodeName, Arc<NetworkHost>> {
+        &self.hosts
+    }
+
+    /// Why a node can't give an address to another allocation.
+    pub fn shortage(&self, node: &NodeName) -> Option<&'static str> {
+        match self.hosts.get(node) {
+            Some(host) => (host.leases.len() >= NODE_ADDRESSES_MAX).then_some("no free address"),
+            None => self.free_block().is_none().then_some("no free block in --network-range"),
+        }
+    }
+
+    /// Whether an allocation's address, if it has one, is still its own.
+    pub(crate) fn is_leased_to(&self, alloc: &Allocation) -> bool {
+        alloc.grant.address.is_none_or(|address| {
+            let host = self.hosts.get(&alloc.node);
+            host.is_some_and(|host| host.leases.get(&address.octets()[3]) == Some(&alloc.id))
+        })
+    }
+
+    /// Takes an address for a new allocation, if its job needs one.
+    pub(crate) fn lease(
+        &mut self,
+        spec: &JobSpec,
+        node: &NodeName,
+        id: AllocId,
+    ) -> Option<Ipv4Addr> {
+        spec.cluster_task()?;
+        let mut host = self.host_or_new(node)?;
+        // Not the lowest free one: programs keep addresses for longer than DNS allows.
+        let count = NODE_ADDRESSES_MAX as u64;
+        let mut candidates = (0..count).map(|step| ((id.0 + step) % count) as u8 + 2);
+        let last = candidates.find(|last| !host.leases.contains_key(last))?;
+        host.leases.insert(last, id);
+        let address = host.block.address(last);
+        self.put(node, host);
+        Some(address)
+    }
+
+    fn free_block(&self) -> Option<AddressBlock> {
+        let all = self.range.blocks();
+        let first =
+            if self.blocks.contains(&all.start) { *self.gaps.get_min()? } else { all.start };
+        all.contains(&first).then_some(AddressBlock(first))
+    }
+
+    fn host_or_new(&self, node: &NodeName) -> Option<NetworkHost> {
+        self.hosts.get(node).map(|host| (**host).clone()).or_else(|| {
+            Some(NetworkHost {
+                block: self.free_block()?,
+                announced: None,
+                leases: BTreeMap::new(),
+            })
+        })
+    }
+
+    fn put(&mut self, node: &NodeName, host: NetworkHost) {
+        self.remove(node);
+        for key in host.keys() {
+            self.keys.insert(key, node.clone());
+        }
+        self.blocks.insert(host.block.0);
+        self.index_gaps(host.block);
+        self.hosts.insert(node.clone(), Arc::new(host));
+    }
+
+    fn remove(&mut self, node: &NodeName) {
+        let Some(host) = self.hosts.remove(node) else { return };
+        for key in host.keys() {
+            self.keys.remove(&key);
+        }
+        self.blocks.remove(&host.block.0);
+        self.index_gaps(host.block);
+    }
+
+    fn index_gaps(&mut self, changed: AddressBlock) {
+        for block in [changed.0, changed.0.wrapping_add(1)] {
+            if !self.blocks.contains(&block) && self.blocks.contains(&block.wrapping_sub(1)) {
+                self.gaps.insert(block);
+            } else {
+                self.gaps.remove(&block);
+            }
+        }
+    }
+
+    fn update(&mut self, node: &NodeName, change: impl FnOnce(&mut NetworkHost)) {
+        if let Some(mut host) = self.host_or_new(node) {
+            change(&mut host);
+            self.put(node, host);
+        }
+    }
+
+    fn edit(&mut self, edit: &NetworkEdit) {
+        match edit {
+            NetworkEdit::SetRange(range) => self.range = *range,
+            NetworkEdit::AssignBlock(node) => self.update(node, |_| {}),
+            NetworkEdit::SetTunnel(node, new) => {
+                self.update(node, |host| host.announced = Some(*new))
+            }
+            NetworkEdit::ReleaseAddress(node, id) => {
+                self.update(node, |host| host.leases.retain(|_, holder| *holder != *id));
+            }
+            NetworkEdit::ReleaseBlock(node) => self.remove(node),
+        }
+    }
+}
+
+/// A row of a snapshot.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum NetworkTableRow {
+    Range(NetworkRange),
+    Host(NodeName, Arc<NetworkHost>),
+}
+
+impl Table for NetworkTable {
+    type Row = NetworkTableRow;
+
+    fn rows(&self) -> impl Iterator<Item = NetworkTableRow> {
+        let range = (self.range != NetworkRange::default()).then_some(self.range);
+        let hosts = self.hosts.iter();
+        let hosts = hosts.map(|(node, host)| NetworkTableRow::Host(node.clone(), host.clone()));
+        range.map(NetworkTableRow::Range).into_iter().chain(hosts)
+    }
+
+    fn put_row(&mut self, row: NetworkTableRow) {
+        match row {
+            NetworkTableRow::Range(range) => self.range = range,
+            NetworkTableRow::Host(node, host) => self.put(&node, Arc::unwrap_or_clone(host)),
+        }
+    }
+
+    /// No old key comes back. Addresses that were leased since stay so, since nodes still route
+    /// them, unless the snapshot has them too.
+    fn merge_current(&mut self, now: &State, _from_other_cluster: bool) {
+        if self.hosts.is_empty() {
+            self.range = now.networks.range;
+        }
+        for node in self.hosts.clone().keys() {
+            self.update(node, |host| host.announced = None);
+        }
+        for (node, current) in &now.networks.hosts {
+            if self.hosts.contains_key(node) {
+                self.update(node, |host| {
+                    host.announced = current.announced;
+                    if host.block == current.block {
+                        let restored = std::mem::replace(&mut host.leases, current.leases.clone());
+                        host.leases.extend(restored);
+                    }
+                });
+            } else if self.range == now.networks.range && !self.blocks.contains(&current.block.0) {
+                self.put(node, (**current).clone());
+            }
+        }
+    }
+}
+
+impl State {
+    /// The addresses and keys of cluster networks.
+    pub fn networks(&self) -> &NetworkTable {
+        &self.networks
+    }
+
+    /// A node's tunnel; none if the certificate that announced it was revoked.
+    pub fn tunnel(&self, node: &NodeName) -> Option<Tunnel> {
+        let announced = self.networks.hosts.get(node)?.announced?;
+        let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
+        (!self.access.refuses(&member, announced.issue)).then_some(announced.tunnel)
+    }
+
+    /// Whether an edit is valid, and changes something.
+    pub fn accepts_network_edit(&self, edit: &NetworkEdit) -> bool {
+        let table = &self.networks;
+        match edit {
+            NetworkEdit::SetRange(range) => table.hosts.is_empty() && table.range != *range,
+            NetworkEdit::AssignBlock(node) => {
+                !table.hosts.contains_key(node)
+                    && self.nodes.contains_key(node)
+                    && table.free_block().is_some()
+            }
+            // With another node's key, it would cut that node off.
+            NetworkEdit::SetTunnel(node, new) => {
+                table.hosts.get(node).is_some_and(|host| host.announced != Some(*new))
+                    && new.tunnel.keys().all(|key| table.keys.get(&key).is_none_or(|of| of == node))
+            }
+            NetworkEdit::ReleaseAddress(node, id) => {
+                table.hosts.get(node).is_some_and(|host| host.leases.values().any(|of| of == id))
+                    && self.allocs.get(id).is_none_or(|alloc| alloc.ended())
+            }
+            NetworkEdit::ReleaseBlock(node) => {
+                table.hosts.get(node).is_some_and(|host| host.leases.is_empty())
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Cluster networks, their nodes, and tests of the paths between those.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A network with `scope: cluster`.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct NetworkRow {
+    /// The owning project.
+    pub project: String,
+    /// Its name in job files.
+    pub name: String,
+    /// The allocations on it, by address.
+    pub members: Vec<NetworkMemberRow>,
+    /// The jobs that its members admit, as `PROJECT/JOB`.
+    pub allow: Vec<String>,
+    /// What needs attention.
+    pub warnings: Vec<String>,
+}
+
+/// An allocation on a cluster network.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct NetworkMemberRow {
+    /// The job's name.
+    pub job: String,
+    /// The replica number.
+    pub replica: u32,
+    /// The allocation's ID.
+    pub allocation: String,
+    /// Its node.
+    pub node: String,
+    /// Its address on all its cluster networks.
+    pub address: String,
+    /// Its further names.
+    pub aliases: Vec<String>,
+    /// Whether the job's name resolves to it.
+    pub ready: bool,
+}
+
+/// The nodes' part in cluster networks.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct TunnelList {
+    /// The addresses of all cluster networks.
+    pub range: String,
+    /// All nodes, by name.
+    pub items: Vec<TunnelRow>,
+}
+
+/// One node's part in cluster networks.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct TunnelRow {
+    /// The node.
+    pub node: String,
+    /// `kernel` or `userspace`; none if it can't take part.
+    pub backend: Option<String>,
+    /// Its addresses; none while it needs none.
+    pub block: Option<String>,
+    /// The UDP port of its tunnel.
+    pub port: Option<u16>,
+    /// Its public key, in Base64.
+    pub public_key: Option<String>,
+    /// The addresses of its allocations that have not ended.
+    pub addresses: usize,
+    /// The addresses of ended ones, which are not free yet.
+    pub held: usize,
+    /// Why it takes no further members, or can't be reached.
+    pub problem: Option<String>,
+}
+
+/// The result of testing the path from one node to another.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct PathRow {
+    /// The sending node.
+    pub from: String,
+    /// Its peer; none if the test could not run.
+    pub to: Option<String>,
+    /// The round trip in microseconds, if the path works.
+    pub round_trip_micros: Option<u64>,
+    /// What is wrong, and the likely cause.
+    pub problem: Option<String>,
+}
