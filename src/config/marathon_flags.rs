@@ -23,6 +23,10 @@ pub struct MarathonFlags {
     /// are refused, unless the server has no tokens]
     #[arg(long, env = "ORCH_MARATHON_ANONYMOUS", value_name = "ROLE")]
     pub marathon_anonymous: Option<Role>,
+    /// Make cluster networks of container networks there, with the names of VIP labels
+    #[arg(long, env = "ORCH_MARATHON_CLUSTER_NETWORKS", num_args = 0..=1, value_name = "BOOL",
+          default_missing_value = "true", default_value = "false", require_equals = true)]
+    pub marathon_cluster_networks: bool,
 }
 
 impl MarathonFlags {
@@ -33,8 +37,10 @@ impl MarathonFlags {
         is_secure: bool,
     ) -> Result<Option<Config>, SettingsError> {
         let (tls, anonymous) = (self.marathon_tls, self.marathon_anonymous);
+let cluster_networks = self.marathon_cluster_networks;
         let Some(addr) = self.marathon_addr else {
             let flag = anonymous.map(|_| "marathon-anonymous").or(tls.then_some("marathon-tls"));
+let flag = flag.or(cluster_networks.then_some("marathon-cluster-networks"));
             let needs = |flag| Err(SettingsError::Needs { flag, needed: "marathon-addr" });
             return flag.map_or(Ok(None), needs);
         };
@@ -47,7 +53,7 @@ impl MarathonFlags {
         };
         match others.iter().find(|(_, other)| overlaps(other)) {
             Some((other, _)) => Err(SettingsError::SamePort { flag: "marathon-addr", addr, other }),
-            None => Ok(Some(Config { addr, tls, anonymous })),
+            None => Ok(Some(Config { addr, tls, anonymous, cluster_networks })),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::cluster_networks::ClusterNetworks;
 use super::container::{self, AppRuntime};
 use super::environment::{self, MarathonEnvValues};
 use super::fields::{JsonFields, format_value, is_blank, report_wrong_type};
@@ -19,6 +20,7 @@ pub(super) fn draft(
     id: &str,
     app: Map<String, Value>,
     name: &str,
+    mut cluster: ClusterNetworks,
     notes: &mut FindingCollector,
 ) -> JobDraft {
     let mut fields = JsonFields::new("", normalize::app(app, notes));
@@ -65,7 +67,8 @@ pub(super) fn draft(
     draft.labels.insert(LABEL_ID.into(), json!(id));
 
     let mappings = mappings.filter(|_| mapped);
-    let (ports, on_host) = app_ports(&mut fields, mappings, process, notes);
+    let (ports, on_host) = app_ports(&mut fields, mappings, process, &mut cluster, notes);
+cluster.write(&mut task);
     if on_host && !process {
         task.insert("network_mode".into(), json!("host"));
     }
@@ -194,7 +197,7 @@ pub(super) fn labels(
 }
 
 /// The network mode of an app's or pod's containers.
-pub(super) fn network(list: Vec<JsonFields>, notes: &mut FindingCollector) -> Option<AppNetwork> {
+pub(super) fn network(list: Vec<JsonFields>, cluster: &mut ClusterNetworks, notes: &mut FindingCollector) -> Option<AppNetwork> {
     let mut found = None;
     for mut fields in list {
         let mode = fields.text("mode", notes).unwrap_or_else(|| "container".to_owned());
@@ -208,7 +211,9 @@ pub(super) fn network(list: Vec<JsonFields>, notes: &mut FindingCollector) -> Op
                 AppNetwork::Bridge
             }
         };
-        if let Some(name) = fields.text("name", notes) {
+        if cluster.is_enabled && kind == AppNetwork::Container && found.unwrap_or(kind) == kind {
+            cluster.join(&mut fields, notes);
+        } else if let Some(name) = fields.text("name", notes) {
             let why = "orch uses only the container engine's own network";
             let remedy =
                 "its ports are published on the node: callers find them with `orch endpoints`";
@@ -231,9 +236,11 @@ fn app_ports(
     fields: &mut JsonFields,
     mappings: Option<Vec<JsonFields>>,
     process: bool,
+    cluster: &mut ClusterNetworks,
     notes: &mut FindingCollector,
 ) -> (TaskPorts, bool) {
-    let network = network(fields.objects("networks", notes), notes);
+    let network = network(fields.objects("networks", notes), cluster, notes);
+if process { cluster.refuse_process(notes); }
     let maps = mappings.as_ref().is_some_and(|mappings| !mappings.is_empty());
     let network = network.unwrap_or(if maps { AppNetwork::Bridge } else { AppNetwork::Host });
     let defined = fields.peek("portDefinitions").and_then(Value::as_array).map_or(1, Vec::len);
@@ -261,9 +268,9 @@ fn app_ports(
                 fields
             };
             let mappings = mappings.into_iter().map(at).collect();
-            return (ports::mappings(mappings, AppNetwork::Bridge, &mut names, notes), false);
+            return (ports::mappings(mappings, AppNetwork::Bridge, cluster, &mut names, notes), false);
         }
-        return (ports::mappings(mappings, network, &mut names, notes), false);
+        return (ports::mappings(mappings, network, cluster, &mut names, notes), false);
     }
     for mapping in mappings {
         let why = "ports are not mapped on the host's network";
@@ -279,7 +286,7 @@ fn app_ports(
     let list = list
         .filter_map(|(i, item)| JsonFields::of(&format!("portDefinitions[{i}]"), item, notes))
         .collect();
-    (ports::definitions(list, require, &mut names, notes), true)
+    (ports::definitions(list, require, cluster, &mut names, notes), true)
 }
 
 /// The port mappings that Marathon gives an app without any: as many as it has port definitions, by

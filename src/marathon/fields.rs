@@ -47,6 +47,11 @@ impl JsonFields {
         self.map.get(key)
     }
 
+    /// The same, to take parts out of it.
+    pub(super) fn peek_mut(&mut self, key: &str) -> Option<&mut Value> {
+        self.map.get_mut(key)
+    }
+
     /// Removes a field and returns its value; none if it is missing or null.
     pub(super) fn take(&mut self, key: &str) -> Option<Value> {
         self.map.shift_remove(key).filter(|value| !value.is_null())

@@ -44,6 +44,8 @@ pub enum FindingCause {
     /// A check uses a port index that the app does not have.
     UnknownPortIndex,
     PersistentVolume,
+    /// Cluster networks can't honour the field.
+    ClusterNetwork,
 }
 
 /// A field that was not converted unchanged.

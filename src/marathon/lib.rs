@@ -21,6 +21,7 @@ pub mod api;
 mod app;
 mod marathon_lb;
 mod checks;
+mod cluster_networks;
 mod container;
 mod environment;
 mod fields;

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::app::{labels, network, report_unsupported};
 use super::checks;
+use super::cluster_networks::ClusterNetworks;
 use super::container;
 use super::environment::{self, MarathonEnvValues};
 use super::fields::{JsonFields, format_value};
@@ -44,6 +45,7 @@ pub(super) fn draft(
     id: &str,
     pod: Map<String, Value>,
     name: &str,
+    mut cluster: ClusterNetworks,
     notes: &mut FindingCollector,
 ) -> JobDraft {
     let mut fields = JsonFields::new("", pod);
@@ -72,7 +74,7 @@ pub(super) fn draft(
         &mut environment,
         notes,
     );
-    let network = network(fields.objects("networks", notes), notes).unwrap_or(AppNetwork::Host);
+    let network = network(fields.objects("networks", notes), &mut cluster, notes).unwrap_or(AppNetwork::Host);
     let user = fields.text("user", notes);
     let (volumes, local) = sources(fields.objects("volumes", notes), name, &secrets, notes);
     let common = PodSettings { secrets, environment, user, network, volumes, marathon_env };
@@ -85,7 +87,7 @@ pub(super) fn draft(
     let (mut fixed, mut grace, mut slots) = (false, 0.0_f64, 0);
     let mut first_container: Option<String> = None;
     for (i, fields) in containers.into_iter().enumerate() {
-        let mut made = task(fields, &common, &mut port_names, &mut draft, notes);
+        let mut made = task(fields, &common, &mut cluster, &mut port_names, &mut draft, notes);
         let task_name = task_names.allocate(&made.name, &format!("task{i}"));
         if network != AppNetwork::Host && made.task.contains_key("image") {
             match &first_container {
@@ -101,6 +103,7 @@ pub(super) fn draft(
         slots += made.slots;
         draft.tasks.push((Some(task_name), made.task));
     }
+    if let Some((_, first)) = draft.tasks.first_mut() { cluster.write(first); }
     if first_container.is_some() && draft.tasks.iter().any(|(_, task)| !task.contains_key("image"))
     {
         let why = "those without an image are on the host's network, and don't share localhost with the others";
@@ -178,6 +181,7 @@ struct ConvertedTask {
 fn task(
     mut fields: JsonFields,
     common: &PodSettings,
+    cluster: &mut ClusterNetworks,
     port_names: &mut UniqueNames,
     draft: &mut JobDraft,
     notes: &mut FindingCollector,
@@ -206,8 +210,9 @@ fn task(
     if let Some(user) = user.filter(|user| !user.is_empty()) {
         task.insert("user".into(), json!(user));
     }
+    if image.is_none() { cluster.refuse_process(notes); }
     let ports =
-        ports::mappings(fields.objects("endpoints", notes), common.network, port_names, notes);
+        ports::mappings(fields.objects("endpoints", notes), common.network, cluster, port_names, notes);
     let mut environment = common.marathon_env.clone();
     environment.extend(ports.environment.iter().map(|(key, value)| (key.clone(), json!(value))));
     environment.extend(common.environment.clone());

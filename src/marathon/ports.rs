@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::cluster_networks::{ClusterNetworks, refuse};
 use super::fields::{JsonFields, format_value};
 use super::finding::FindingCollector;
 use super::names::{UniqueNames, variable};
@@ -95,6 +96,7 @@ impl TaskPorts {
 pub(super) fn definitions(
     list: Vec<JsonFields>,
     require: bool,
+    cluster: &mut ClusterNetworks,
     names: &mut UniqueNames,
     notes: &mut FindingCollector,
 ) -> TaskPorts {
@@ -105,6 +107,7 @@ pub(super) fn definitions(
         ports.service.push(u64::from(number));
         let name = fields.text("name", notes).filter(|name| !name.is_empty());
         let transports = transports(&mut fields, notes);
+cluster.take_vips(&mut fields, host.unwrap_or(0), notes);
         labels(&mut fields, notes);
         fields.finish(notes);
         let slot = PortSlot { tcp: None, marathon_name: name, inside: 0, host };
@@ -118,6 +121,7 @@ pub(super) fn definitions(
 pub(super) fn mappings(
     list: Vec<JsonFields>,
     network: AppNetwork,
+    cluster: &mut ClusterNetworks,
     names: &mut UniqueNames,
     notes: &mut FindingCollector,
 ) -> TaskPorts {
@@ -131,6 +135,7 @@ pub(super) fn mappings(
         ports.service.push(fields.integer("servicePort", notes).unwrap_or(0));
         let name = fields.text("name", notes).filter(|name| !name.is_empty());
         let transports = transports(&mut fields, notes);
+cluster.take_vips(&mut fields, host.filter(|_| inside == 0).unwrap_or(inside), notes);
         labels(&mut fields, notes);
         fields.report_lost(
             "networkNames",
@@ -138,13 +143,20 @@ pub(super) fn mappings(
             "orch publishes all ports on the node's address",
             "check that all callers can reach the node",
         );
+        if cluster.is_member() && published && host.is_none() {
+            let why = "members of a cluster network publish only fixed host ports";
+            refuse(&fields.at("hostPort"), "0", why, "remove hostPort, or set a number", notes);
+        }
         if network == AppNetwork::Container && !published {
+ if !cluster.is_member() {
             notes.adapted(
                 &fields.at("hostPort"),
                 "",
                 "the container had its own IP address; now the port is published on the node",
-                "callers find it with `orch endpoints`; for marathon-lb or Traefik, use container/bridge",
-            );
+                "callers find it with `orch endpoints`; for marathon-lb or Traefik, use \
+                     container/bridge",
+                );
+            }
             if inside > 0 {
                 // Under Marathon, the container listened on this port.
                 ports.environment.push((format!("PORT{i}"), inside.to_string()));

@@ -1,5 +1,6 @@
 //! Translations as a whole.
 
+mod cluster_networks;
 mod every_field;
 mod property;
 mod stored;

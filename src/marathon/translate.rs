@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use serde_json::{Map, Value, json};
 
+use super::cluster_networks::ClusterNetworks;
 use super::finding::{Finding, FindingCollector, Weight};
 use super::group::{Definition, DefinitionKind, Definitions};
 use super::job::JobDraft;
@@ -28,6 +29,8 @@ pub struct Options {
     pub only: Option<String>,
     /// Job names by id, instead of derived ones.
     pub names: BTreeMap<String, JobName>,
+    /// Whether `container` networks become cluster networks.
+    pub cluster_networks: bool,
 }
 
 /// A converted job.
@@ -84,7 +87,7 @@ pub fn translate(definitions: &Definitions, options: &Options) -> Translation {
     for definition in wanted {
         let Some(name) = names.get(definition.id.as_str()) else { continue };
         let job = JobId { project: options.project.clone(), name: name.clone() };
-        let (job, findings) = translate_one(definition, &job, &all);
+        let (job, findings) = translate_one(definition, &job, &all, options.cluster_networks);
         if let Some((job, mounted)) = job {
             roots.extend(mounted);
             result.jobs.push(job);
@@ -105,6 +108,7 @@ pub(super) fn translate_one(
     definition: &Definition,
     job: &JobId,
     names: &BTreeMap<&str, impl Display>,
+    cluster_networks: bool,
 ) -> (Option<(Job, Vec<String>)>, Vec<Finding>) {
     let mut notes = FindingCollector::of(&definition.id);
     let json = definition.json.clone();
@@ -113,9 +117,10 @@ pub(super) fn translate_one(
     } else {
         format!("{}.{}", job.project, job.name)
     };
+    let cluster = ClusterNetworks::new(cluster_networks);
     let mut draft = match definition.kind {
-        DefinitionKind::App => app::draft(&definition.id, json, &owner, &mut notes),
-        DefinitionKind::Pod => pod::draft(&definition.id, json, &owner, &mut notes),
+        DefinitionKind::App => app::draft(&definition.id, json, &owner, cluster, &mut notes),
+        DefinitionKind::Pod => pod::draft(&definition.id, json, &owner, cluster, &mut notes),
     };
     if let Some(needed) = depends_on(definition, names, &mut notes) {
         draft.rules.insert("depends_on".into(), needed);

@@ -4,12 +4,13 @@
 //! `Grant::address`, for all its networks. `topology` has what agents know of them.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::str::FromStr;
 
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use super::allocation::Grant;
 use super::job::{JobSpec, PortSpec, SharedNetwork, TaskSpec};
 use super::name::{NetworkName, ProjectName};
 use super::node::NodeSpec;
@@ -185,6 +186,13 @@ impl JobSpec {
                 && task.ports.contains(port)
                 && !task.options.addresses.contains_key(&port.name)
         })
+    }
+
+    /// Where such a port of an allocation is reached; none if the port is published on the host.
+    pub fn cluster_endpoint(&self, port: &PortSpec, grant: &Grant) -> Option<SocketAddrV4> {
+        let address = grant.address.filter(|_| self.is_cluster_port(port))?;
+        let number = port.container.or_else(|| grant.ports.get(&port.name).copied())?;
+        Some(SocketAddrV4::new(address, number))
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Config {
     pub tls: bool,
     /// The role of callers without a token.
     pub anonymous: Option<Role>,
+    /// Whether `container` networks become cluster networks.
+    pub cluster_networks: bool,
 }
 
 /// Type of a definition.

@@ -43,6 +43,11 @@ impl State {
         let JobKind::Service { replicas } = spec.kind else {
             return Some("only services have copies to begin with".to_owned());
         };
+        if spec.cluster_task().is_some() {
+            let why = "a running container can't join a network with scope: cluster; adopt it \
+                       without, then add the network";
+            return Some(why.to_owned());
+        }
         let replicas = spec.autoscale.as_ref().map_or(replicas, |policy| policy.bound(replicas));
         if *index >= replicas || !seen.indices.insert(*index) {
             return Some(format!("the job has no copy {index} to spare"));

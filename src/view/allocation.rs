@@ -41,11 +41,14 @@ pub struct AllocationRow {
     pub checks: Vec<CheckRow>,
     /// The container ID of its first task, or `pid:N` for a process.
     pub container_id: Option<String>,
-    /// The host port of each named port.
+    /// The host port of each named port; the container's, if it is only on cluster networks.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which its ports are published.
     pub address: Option<String>,
-    /// The addresses of ports that are published on another one, by name.
+    /// Its own address on cluster networks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_address: Option<String>,
+    /// The addresses of ports that are reached at another one than the node's, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
     /// Total restarts of all its tasks.

@@ -217,6 +217,7 @@ impl<'s> RowBuilder<'s> {
             container_id: None,
             ports: BTreeMap::new(),
             address: None,
+network_address: None,
             port_addresses: BTreeMap::new(),
             restarts: 0,
             replica_restarts: None,
@@ -254,6 +255,15 @@ pub(crate) fn state_name(alloc: &Allocation) -> &'static str {
 
 /// An allocation as a row.
 pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
+    let mut ports: BTreeMap<_, _> = alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect();
+    let mut port_addresses = port_addresses(state, alloc);
+    if let Some(spec) = alloc.grant.address.and_then(|_| state.spec_of(alloc)) {
+        for port in spec.ports() {
+            let Some(endpoint) = spec.cluster_endpoint(port, &alloc.grant) else { continue };
+            ports.insert(port.name.to_string(), endpoint.port());
+            port_addresses.insert(port.name.to_string(), endpoint.ip().to_string());
+        }
+    }
     AllocationRow {
         project: alloc.job.project.to_string(),
         job: alloc.job.name.to_string(),
@@ -268,9 +278,10 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         moving: alloc.moving.as_ref().map(|to| to.reason.sentence()),
         checks: ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect(),
         container_id: ordered_tasks(state, alloc).find_map(|(_, task)| task.container_id.clone()),
-        ports: alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect(),
+        ports,
         address: state.node(&alloc.node).map(|node| node.address.clone()),
-        port_addresses: port_addresses(state, alloc),
+        network_address: alloc.grant.address.map(|address| address.to_string()),
+port_addresses,
         restarts: alloc.restarts(),
         replica_restarts: state
             .job(&alloc.job)

@@ -49,7 +49,7 @@ fn endpoints<'c>(apps: impl Iterator<Item = AppEntry<'c>>) -> String {
         for (i, port) in ports.iter().enumerate() {
             let _ = write!(text, "{id}\t{port}\t");
             for task in &tasks {
-                let _ = write!(text, "{}:{}\t", task.host(), task.ports().get(i).unwrap_or(&0));
+                let _ = write!(text, "{}\t", task.endpoint(i));
             }
             text.push('\n');
         }

@@ -6,6 +6,7 @@ pub(crate) mod drain;
 mod log_targets;
 pub(crate) mod logging;
 pub(crate) mod network;
+pub(crate) mod network_warnings;
 pub(crate) mod node;
 pub(crate) mod pool;
 pub(crate) mod proxy;

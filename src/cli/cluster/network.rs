@@ -50,14 +50,14 @@ enum NetworkVerb {
     },
 }
 
-async fn networks(context: &Context, project: Option<String>) -> Result<Vec<NetworkRow>, Failure> {
+pub(super) async fn networks(context: &Context, project: Option<String>) -> Result<Vec<NetworkRow>, Failure> {
     let query = ProjectRead { project, consistency: context.consistency };
     let page: Page<NetworkRow> =
         context.client.json(ApiCall::get(["networks"]).query(&query)).await?;
     Ok(page.items)
 }
 
-async fn tunnels(context: &Context) -> Result<TunnelList, Failure> {
+pub(super) async fn tunnels(context: &Context) -> Result<TunnelList, Failure> {
     let query = Read { consistency: context.consistency };
     context.client.json(ApiCall::get(["tunnels"]).query(&query)).await
 }

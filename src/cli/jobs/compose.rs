@@ -47,6 +47,9 @@ pub(crate) struct ComposeFlags {
     /// Compose files: only this service, with those that it depends on; repeat for more
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
+    /// Compose files: let networks span hosts, so that services can run on different nodes
+    #[arg(long)]
+    pub(crate) spread: bool,
     /// Set by `orch run --build`.
     #[arg(skip)]
     pub(crate) build: bool,
@@ -82,6 +85,7 @@ pub(crate) fn application(
         profiles: flags.profiles.clone(),
         only: flags.only.clone(),
         build: flags.build,
+        spread: flags.spread,
         variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
     };
     let found =

@@ -59,9 +59,9 @@ pub(crate) fn read_all(
         check_project(&files, project)?;
     }
     if let Some(JobFile { name, .. }) = files.first()
-        && (!compose.only.is_empty() || (compose.build && of_compose.is_empty()))
+        && (!compose.only.is_empty() || ((compose.build || compose.spread) && of_compose.is_empty()))
     {
-        let flag = if compose.only.is_empty() { "--build" } else { "--only" };
+        let flag = match (compose.only.is_empty(), compose.build) { (false, _) => "--only", (true, true) => "--build", (true, false) => "--spread" };
         let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
         return Err(Failure::usage(what));
     }
@@ -353,6 +353,18 @@ mod tests {
         let here = LocalFiles { directory: dir.path().to_owned() };
         assert_eq!(here.file("a.env"), Ok(Some("A=1\nB=2\n".to_owned())));
         assert_eq!(here.file(".env"), Ok(None));
+    }
+
+    #[test]
+    fn spread_is_only_for_compose_files() {
+        let flags = ComposeFlags { spread: true, ..ComposeFlags::default() };
+        let (_one, job) = write("job: a\nimage: b\n", "a.yaml");
+        let refused = read_all(&[job], &ProjectFlag::default(), &flags).unwrap_err();
+        assert!(refused.message.starts_with("--spread applies"), "{refused}");
+        let (_two, file) = write("name: shop\nservices: { a: { image: b } }\n", "compose.yaml");
+        let found = read_all(&[file], &ProjectFlag::default(), &flags).unwrap();
+        let sent = jobfile::read(&found.files[0].text, Format::Json).unwrap();
+        assert!(sent[0].cluster_task().is_some());
     }
 
     #[test]

@@ -142,6 +142,14 @@ const MENU = {
       view: lazy(() => import('./pages/Servers.svelte')),
     },
     {
+      title: 'Networks',
+      icon: 'networks',
+      path: '/ui/networks',
+      needs: ['read:job'],
+      scoped: true,
+      view: lazy(() => import('./pages/Networks.svelte')),
+    },
+    {
       title: 'Proxies',
       icon: 'proxies',
       path: '/ui/proxies',

@@ -110,7 +110,7 @@ async function every_page(page) {
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
   pages.push('/ui/projects', '/ui/projects/default?project=default');
   pages.push('/ui/logs', '/ui/metrics', '/ui/alerts', '/ui/advice', '/ui/projects?days=7');
-  pages.push('/ui/servers', '/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
+  pages.push('/ui/servers', '/ui/networks', '/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),
   );
@@ -328,6 +328,23 @@ async function proxies(page) {
   await accessible(page);
   await page.getByRole('link', { name: 'web:http' }).click();
   await page.getByText('web is running: 2 of 2 replicas ready').waitFor();
+}
+
+/** A node that can't take part, and a network with a member and a warning. */
+async function networks(page) {
+  await page.goto('/ui/networks');
+  await page.getByText('No cluster networks').waitFor();
+  await page.getByRole('row', { name: /^n1 .*Docker/ }).waitFor();
+  // A node without Docker has no members.
+  const member = { job: 'web', replica: 0, allocation: 'a1', node: 'n1', address: '10.192.0.2' };
+  const members = [{ ...member, aliases: ['www'], ready: true }];
+  const warnings = ['node n1 has no tunnel yet'];
+  const items = [{ project: 'default', name: 'shop', members, allow: [], warnings }];
+  await page.route('**/v1/networks*', (route) => route.fulfill({ json: { items } }));
+  await page.reload();
+  await page.getByRole('row', { name: /^web\.0 10\.192\.0\.2 n1 .*ready www/ }).waitFor();
+  await page.getByText(warnings[0]).waitFor();
+  await accessible(page);
 }
 
 /** Transactions are verified while somebody looks. */
@@ -550,6 +567,7 @@ export const scenarios = {
   updates,
   drain,
   proxies,
+  networks,
   migration,
   login,
   issuer,

@@ -8,7 +8,7 @@ use super::load::{normalize_path, texts};
 use super::merge::as_map;
 use super::{
     Application, Build, ComposeOptions, SecretValue, command, defaults, network, normalize_name,
-    selection, service,
+    selection, service, spread,
 };
 use crate::job;
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
@@ -26,6 +26,8 @@ pub(super) struct ComposeModel<'w> {
     active: BTreeSet<&'w str>,
     /// Services whose completion others wait for.
     pub(super) completed: BTreeSet<String>,
+    /// Whether its networks are cluster networks.
+    pub(super) spread: bool,
     pub(super) groups: BTreeMap<String, String>,
     pub(super) linked: BTreeMap<String, BTreeSet<String>>,
     /// The absolute path of the first file's directory.
@@ -49,6 +51,14 @@ impl<'w> ComposeModel<'w> {
     ) -> Option<&'w Node> {
         let section = self.tree.get(section).filter(|_| !report.budget.is_exceeded())?;
         section.get(name).filter(|node| report.budget.spend(node.cost()))
+    }
+
+    /// The keys of the networks that exist outside the files.
+    pub(super) fn external_networks(&self) -> BTreeSet<&'w str> {
+        let all = self.tree.get("networks").map(Node::entries).unwrap_or_default();
+        let is_set = |node: &Node| matches!(node.value, Value::Map(_)) || node.compose_boolean() == Some(true);
+        let external = all.iter().filter(|one| one.value.get("external").is_some_and(is_set));
+        external.map(|one| one.key.as_str()).collect()
     }
 
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
@@ -117,12 +127,13 @@ pub(super) fn application(
         Some(machine) => (machine.directory(), machine.variable("HOME").unwrap_or_default()),
         None => Default::default(),
     };
-    let model = ComposeModel {
+    let mut model = ComposeModel {
         tree,
         compose_project,
         active: active.iter().map(|entry| entry.key.as_str()).collect(),
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
-        groups: network::groups(&active, &mut notes),
+        spread: spread::is_set(&fields, &mut notes, report) || choice.spread,
+groups: BTreeMap::new(),
         linked: network::linked(&active),
         directory,
         home,
@@ -130,6 +141,7 @@ pub(super) fn application(
         builds: choice.build.then(RefCell::default),
         unbuilt: RefCell::default(),
     };
+    model.groups = network::groups(&model, &active, &mut notes);
     let mut names: BTreeMap<JobName, &str> = BTreeMap::new();
     for entry in all {
         match normalize_name(&entry.key).parse::<JobName>() {

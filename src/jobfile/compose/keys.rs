@@ -152,11 +152,12 @@ pub const DEPLOY: &[ComposeKey] = &[
 pub const TOP: &[ComposeKey] = &[
     same("name", "the project"),
     same("services", "the jobs"),
-    same("networks", "driver bridge; external, internal, ipam.config"),
+    same("networks", "driver bridge or overlay; external, internal, ipam.config"),
     same("volumes", "name, driver, driver_opts, external"),
     same("secrets", "file, environment: orch run stores them; external: orch secret put does"),
     same("configs", "file, environment, content"),
     same("include", ""),
+    same("x-orch", "spread: true, as orch run --spread"),
     none("version", "Compose ignores it too"),
     refused("models", "run the model as a service, and set its address under environment"),
 ];
@@ -201,7 +202,7 @@ pub(super) const NETWORK: &[ComposeKey] = &[
     same("internal", ""),
     same("enable_ipv6", ""),
     same("ipam", ""),
-    none("attachable", "containers of the node can join it anyway"),
+    none("attachable", "containers can join a network of their node anyway"),
     none("enable_ipv4", "it always has IPv4 addresses"),
     none("labels", "networks have only labels of orch"),
 ];

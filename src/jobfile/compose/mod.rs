@@ -1,9 +1,8 @@
 //! Reads Compose files: each service becomes a job of one project.
 //!
 //! `load` makes one tree of all files: variables, includes, extensions, merging. `service` writes
-//! each service as a job file in that tree, which is then read like any other job file, so that a
-//! problem has its position in the user's own file. `keys` lists how each key is supported. Start
-//! at [`read`].
+//! each service as a job file in that tree, which is read like any other, so that a problem has its
+//! position in the user's own file. `keys` lists how each key is supported. Start at [`read`].
 
 mod application;
 mod build;
@@ -22,6 +21,7 @@ mod project;
 mod restart;
 mod selection;
 mod service;
+mod spread;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -61,6 +61,8 @@ pub struct ComposeOptions {
     pub only: Vec<String>,
     /// Whether images are built.
     pub build: bool,
+    /// Whether networks span hosts, also without `x-orch: { spread: true }`.
+    pub spread: bool,
     /// Variables that take precedence over the `.env` beside the first file.
     pub variables: BTreeMap<String, String>,
 }

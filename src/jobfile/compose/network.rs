@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::load::texts;
 use super::merge::as_map;
-use super::normalize_name;
+use super::{normalize_name, spread};
 use super::service::{ComposeService, MapBuilder, is_empty};
 use crate::keys as job_keys;
-use crate::limits::TASK_OPTION_ITEMS_MAX;
+use crate::limits::{NAME_CHARS_MAX, TASK_OPTION_ITEMS_MAX};
+use crate::options::is_host_name;
 use crate::reader::{Diagnostics, Item};
 use crate::tree::{Entry, Node, Value};
 
@@ -44,8 +46,10 @@ fn volumes_of(service: &Node) -> Vec<String> {
 }
 
 /// The group of each service that shares a network or a volume with another one. Replicas of one
-/// service alone only share a volume.
-pub(super) fn groups(services: &[&Entry], notes: &mut ServiceNotes) -> BTreeMap<String, String> {
+/// service alone only share a volume. Cluster networks don't count.
+pub(super) fn groups(model: &ComposeModel<'_>, services: &[&Entry], notes: &mut ServiceNotes) -> BTreeMap<String, String> {
+    let external = model.external_networks();
+    let mut data = model.spread.then(|| spread::data_sources(model, services));
     // Each group with what its services share.
     let mut groups: Vec<(BTreeSet<String>, BTreeSet<String>)> = Vec::new();
     for service in services {
@@ -54,8 +58,12 @@ pub(super) fn groups(services: &[&Entry], notes: &mut ServiceNotes) -> BTreeMap<
             continue;
         }
         let networks = networks_of(&service.value).into_iter().map(|network| network.key);
-        let volumes =
-            volumes_of(&service.value).into_iter().map(|volume| format!("volume {volume}"));
+        let networks = networks.filter(|key| !model.spread || external.contains(key.as_str()));
+        let volumes = match &mut data {
+            Some(data) => data.remove(&service.key).unwrap_or_default(),
+            None => volumes_of(&service.value),
+        };
+        let volumes = volumes.into_iter().map(|volume| format!("volume {volume}"));
         let mut shared: BTreeSet<String> = networks.chain(volumes).collect();
         let mut members = BTreeSet::from([service.key.clone()]);
         let (same, others) = groups.into_iter().partition(|(_, known)| !known.is_disjoint(&shared));
@@ -84,7 +92,10 @@ pub(super) fn groups(services: &[&Entry], notes: &mut ServiceNotes) -> BTreeMap<
             };
             notes.add("", format!("{} run on one node: they share {what}", names.join(", ")));
         }
-        of.extend(members.into_iter().map(|member| (member, normalize_name(&first))));
+        // Long paths differ at their ends.
+        let name = normalize_name(&first);
+        let name = name[name.len().saturating_sub(NAME_CHARS_MAX)..].trim_start_matches('-');
+        of.extend(members.into_iter().map(|member| (member, name.to_owned())));
     }
     of
 }
@@ -132,6 +143,11 @@ pub(super) fn write(
     if whole.name_of(name) != *name {
         also.insert((*name).to_owned());
     }
+    if whole.spread {
+        // The engine resolves it on its own networks.
+        let hostname = service.get("hostname").and_then(Node::as_str);
+        also.extend(hostname.filter(|name| is_host_name(name)).map(str::to_owned));
+    }
     let mut networks = MapBuilder::at(service.at);
     let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
     for Entry { key, at, value } in joined {
@@ -146,6 +162,17 @@ pub(super) fn write(
             continue;
         }
         let mut network = MapBuilder::at(at);
+        if let Some(declared) = declared {
+            settings(&key, declared, whole.spread, &mut network, notes, report);
+        }
+        let is_cluster = whole.spread && !network.has("external");
+        if is_cluster {
+            network.text("scope", at, "cluster");
+            let has_servers = |item: &Item<'_>| texts(item.node).iter().any(|one| !one.is_empty());
+            if let Some(dns) = fields.get("dns").filter(has_servers) {
+                spread::refuse(&dns, "only the agent's DNS server has the names of services", report);
+            }
+        }
         let own = Item { node: &value, path: format!("services.{name}.networks.{key}") };
         let mut aliases = also.clone();
         if !matches!(value.value, Value::Null)
@@ -153,16 +180,13 @@ pub(super) fn write(
         {
             check(&map, keys::MEMBER, name, notes, report);
             if let Some(address) = map.get("ipv4_address").filter(|item| !is_empty(item)) {
-                network.copy("address", Some(address));
+                if is_cluster { spread::refuse(&address, "the cluster chooses the addresses", report); } else { network.copy("address", Some(address)); }
             }
             aliases.extend(map.get("aliases").map(|item| texts(item.node)).unwrap_or_default());
         }
         if !aliases.is_empty() {
             let aliases = aliases.into_iter().map(|alias| Node::text(at, alias)).collect();
             network.put("aliases", Node::new(at, Value::List(aliases)));
-        }
-        if let Some(declared) = declared {
-            settings(&key, declared, &mut network, notes, report);
         }
         networks.put(&normalize_name(&key), network.node());
     }
@@ -192,6 +216,7 @@ pub(super) fn given_name(declared: &Node) -> Option<&str> {
 fn settings(
     key: &str,
     declared: &Node,
+    is_spread: bool,
     network: &mut MapBuilder,
     notes: &mut ServiceNotes,
     report: &mut Diagnostics,
@@ -207,7 +232,10 @@ fn settings(
     }
     if let Some(driver) = fields.get("driver").filter(|driver| !is_empty(driver)) {
         let text = driver.scalar_text();
-        // On one node, that of Swarm is a bridge.
+        if text == "overlay" && !is_spread {
+            let what = format!("network {key} has driver: overlay, but stays within a node");
+            notes.add("", format!("{what}; add --spread to span hosts"));
+        }
         if !matches!(&*text, "bridge" | "overlay" | "default") {
             let message = format!(
                 "{text:?} is not possible; make the network on the node with docker network create, \
@@ -216,6 +244,9 @@ fn settings(
             driver.invalid(report, message);
         }
     }
+    if is_spread {
+ return spread::check_network(&fields, notes, report);
+}
     network.copy("name", fields.get("name").filter(|name| !is_empty(name)));
     network.copy("internal", fields.get("internal"));
     network.copy("ipv6", fields.get("enable_ipv6"));

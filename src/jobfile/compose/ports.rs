@@ -1,5 +1,5 @@
 //! The ports of a service: names them, merges those that differ only in their address, and exposes
-//! through proxies the ports that several replicas on one node publish.
+//! through proxies the ports that several replicas publish.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -36,16 +36,20 @@ pub(super) fn write(
     }
     let shares_node = replicas > 1 && service.model.groups.contains_key(service.name);
     let (mut written, mut exposed) = (MapBuilder::at(list.at()), MapBuilder::at(list.at()));
+    let is_spread = service.model.spread && service.fields.get("network_mode").is_none();
     let mut is_fixed = false;
     for ComposePort { item, name, mut port } in read(service, &list, notes, report) {
         let at = item.at();
-        if let Some(host) = port.host.take_if(|_| shares_node) {
-            let is_direct =
-                is_on_host(service) || item.node.get("mode").and_then(Node::as_str) == Some("host");
-            if is_direct
-                || port.protocol == Protocol::Udp
-                || !port.addresses.iter().all(IpAddr::is_unspecified)
-            {
+        let is_direct = is_on_host(service)
+            || item.node.get("mode").and_then(Node::as_str) == Some("host")
+            || port.protocol == Protocol::Udp
+            || !port.addresses.iter().all(IpAddr::is_unspecified);
+        if is_spread && port.host.is_none() && port.addresses.iter().all(IpAddr::is_unspecified) {
+            notes.add(service.name, "on a cluster network, a port without a host port is not published");
+        }
+        let is_balanced = shares_node || (is_spread && replicas > 1 && !is_direct);
+        if let Some(host) = port.host.take_if(|_| is_balanced) {
+            if is_direct {
                 item.invalid(report, format!(
                     "{replicas} replicas can't all publish the same port of one node, and proxies do \
                      so only for TCP without an address or host mode; leave the host's port out to \

@@ -4,6 +4,7 @@ mod defaults;
 mod expansion;
 mod selection;
 mod spellings;
+mod spread;
 
 use std::collections::BTreeMap;
 

@@ -145,13 +145,17 @@ fn app(spec: &JobSpec, task: &TaskSpec) -> Map<String, Value> {
         app.insert("requirePorts".to_owned(), json!(is_fixed));
     } else {
         let mapping = |(port, service): (&PortSpec, u16)| {
-            json!({
+            let mut mapping = object(json!({
                 "containerPort": port.container.unwrap_or(0), "hostPort": port.host.unwrap_or(0),
                 "servicePort": service, "name": port.name, "protocol": port.protocol,
-            })
+            }));
+            if port.host.is_none() && task.has_cluster_network() { mapping.shift_remove("hostPort"); }
+            Value::Object(mapping)
         };
         container["portMappings"] = ports.map(mapping).collect();
-        app.insert("networks".to_owned(), json!([{ "mode": "container/bridge" }]));
+        let joined = task.cluster_networks().map(|(name, _)| json!({ "mode": "container", "name": name }));
+        let bridge = (!task.has_cluster_network()).then(|| json!({ "mode": "container/bridge" }));
+        app.insert("networks".to_owned(), joined.chain(bridge).collect());
     }
     app.extend(object(json!({ "container": container })));
     app

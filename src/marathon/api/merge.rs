@@ -222,7 +222,7 @@ fn merge_value(
         let added = new.iter().filter(|item| !old.contains(item) && !base.contains(item));
         return Some(kept.chain(added).cloned().collect());
     }
-    let is_record = RECORDS.contains(&key) || matches!(parent, "expose" | "ulimits");
+    let is_record = RECORDS.contains(&key) || matches!(parent, "expose" | "ulimits" | "networks");
     let is_whole = key == "probe"
         || (parent, key) == ("rules", "auth")
         || (parent, key) == ("", "") && base == old;

@@ -1,5 +1,6 @@
 //! An allocation as a task of an app, or as an instance of a pod.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::ops::Range;
 
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::model::allocation::{AllocStatus, Allocation, Desired, Health, TaskPhase, TaskState};
 use crate::model::fetch::MESOS_SANDBOX;
-use crate::model::job::{JobSpec, TaskSpec, VolumeSource};
+use crate::model::job::{JobSpec, PortSpec, TaskSpec, VolumeSource};
 use crate::model::marathon::{instance_id, task_id};
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::legacy;
@@ -62,7 +63,7 @@ pub struct MarathonTaskView<'t> {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IpAddressEntry<'t> {
-    ip_address: &'t str,
+    ip_address: Cow<'t, str>,
     protocol: &'static str,
 }
 
@@ -127,30 +128,42 @@ impl<'t> MarathonTaskView<'t> {
             || own.is_some_and(|own| own == host)
     }
 
-    /// The address of its node, if that is known.
+    /// Its address on cluster networks, or else that of its node, if that is known.
     pub fn addresses(&self) -> Vec<IpAddressEntry<'t>> {
+if let Some(own) = self.alloc.grant.address { return vec![IpAddressEntry { ip_address: own.to_string().into(), protocol: "IPv4" }]; }
         let known = self.node.and_then(|node| {
             let ip_address = node.advertised_address();
             let protocol =
                 if ip_address.parse::<IpAddr>().ok()?.is_ipv4() { "IPv4" } else { "IPv6" };
-            Some(IpAddressEntry { ip_address, protocol })
+            Some(IpAddressEntry { ip_address: ip_address.into(), protocol })
         });
         known.into_iter().collect()
     }
 
+    /// None for a port that is only reached on cluster networks.
+    fn host_port(&self, port: &PortSpec) -> Option<u16> {
+        let grant = &self.alloc.grant;
+        grant.ports.get(&port.name).copied().filter(|_| self.spec.cluster_endpoint(port, grant).is_none())
+    }
+
     fn ports_of(&self, task: &TaskSpec) -> Vec<u16> {
-        task.ports
-            .iter()
-            .filter_map(|port| self.alloc.grant.ports.get(&port.name).copied())
-            .collect()
+        task.ports.iter().filter_map(|port| self.host_port(port)).collect()
+    }
+
+    /// The `host:port` of its first task's port with this index.
+    pub fn endpoint(&self, index: usize) -> String {
+        let port = self.spec.tasks.first().and_then(|task| task.ports.get(index));
+        match port.and_then(|port| self.spec.cluster_endpoint(port, &self.alloc.grant)) {
+            Some(endpoint) => endpoint.to_string(),
+            None => format!("{}:{}", self.host(), port.and_then(|port| self.host_port(port)).unwrap_or(0)),
+        }
     }
 
     /// The host ports of its first task: no more than there are service ports, since a port of TCP
     /// and UDP is two in the job.
     pub fn ports(&self) -> Vec<u16> {
-        let mut ports = self.spec.tasks.first().map(|task| self.ports_of(task)).unwrap_or_default();
-        ports.truncate(self.service_ports.len());
-        ports
+let ports = self.spec.tasks.iter().take(1).flat_map(|task| &task.ports);
+ports.take(self.service_ports.len()).filter_map(|port| self.host_port(port)).collect()
     }
 
     /// Its state and condition; see [`state_names`].
@@ -334,8 +347,8 @@ impl<'t> MarathonTaskView<'t> {
             let known = alloc.tasks.get(&task.name);
             let healthy =
                 known.and_then(|known| known.liveness.as_ref()).map(|check| check.passing);
-            let endpoint = |port: &crate::model::job::PortSpec| {
-                let number = alloc.grant.ports.get(&port.name);
+            let endpoint = |port: &PortSpec| {
+                let number = self.host_port(port);
                 json!({ "name": port.name, "allocatedHostPort": number, "healthy": healthy })
             };
             let runs = known.is_some_and(|known| known.phase == TaskPhase::Running);
@@ -358,7 +371,7 @@ impl<'t> MarathonTaskView<'t> {
             _ if alloc.available() => "STABLE",
             _ => "DEGRADED",
         };
-        let addresses: Vec<&str> = self.addresses().iter().map(|one| one.ip_address).collect();
+        let addresses: Vec<_> = self.addresses().into_iter().map(|one| one.ip_address).collect();
         json!({
             "id": instance, "status": status, "statusSince": at, "conditions": [],
             "agentHostname": self.host(), "agentId": alloc.node, "resources": amounts(alloc.reserved),

@@ -77,6 +77,8 @@ pub struct TranslationContext<'s> {
     pub needs: &'s BTreeSet<String>,
     /// The jobs of all apps and pods, by id.
     pub jobs: &'s BTreeMap<String, JobId>,
+    /// Whether `container` networks become cluster networks.
+    pub cluster_networks: bool,
 }
 
 /// A definition translated to a job.
@@ -182,7 +184,7 @@ impl AppDocument {
             );
         }
         let definition = Definition { id: self.id.clone(), kind: self.kind, json, needs };
-        let (job, findings) = translate_one(&definition, context.job, &names);
+        let (job, findings) = translate_one(&definition, context.job, &names, context.cluster_networks);
         (job.map(|(job, _)| job.spec), findings)
     }
 }
@@ -226,7 +228,8 @@ fn error_for(finding: &Finding) -> Option<InvalidDefinition> {
                 format!("{}; {}", finding.why, finding.remedy)
             }
         };
-        return is_needed(finding).then(|| InvalidDefinition::object(&at, why()));
+        let is_refused = is_needed(finding) || finding.cause == Some(FindingCause::ClusterNetwork);
+        return is_refused.then(|| InvalidDefinition::object(&at, why()));
     };
     let number = finding.said.parse::<f64>().ok();
     let expected = match expected {

@@ -14,7 +14,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, NodeName};
 use crate::networks::{AnnouncedTunnel, NetworkChange, NetworkEdit};
 use crate::table::Table as _;
-use crate::{Command, State, snapshot};
+use crate::{Adoption, Command, State, snapshot};
 
 fn node(number: u8) -> NodeName {
     format!("n{number}").parse().unwrap()
@@ -66,6 +66,14 @@ fn no_address_block_or_key_has_two_holders() {
     run(&mut state, changes(5, 1));
     assert_eq!(state.networks.shortage(&node(5)), Some("no free address"));
     assert_eq!(state.tunnel(&node(5)), None);
+}
+
+#[test]
+fn a_running_container_is_not_adopted_into_a_network() {
+    let containers = [("db".parse().unwrap(), "c1".to_owned())].into();
+    let one = Adoption { index: 0, node: node(1), ports: Vec::new(), containers, origin: String::new() };
+    let (_, why) = with_nodes(1).adoption_problem(&member(), &[one]).unwrap();
+    assert!(why.contains("scope: cluster"), "{why}");
 }
 
 #[test]

@@ -72,13 +72,14 @@ fn projects_are_switched_and_compared() {
 }
 
 #[test]
-fn proxies_routes_and_certificates_are_shown() {
+fn proxies_routes_certificates_and_networks_are_shown() {
     let mut cluster = Cluster::single("process");
     cluster.proxy("p1", &[]);
     cluster.orch(&["project", "create", "lab"]).ok();
     let expose = "expose: { http: { host: web.example, access_log: true } }";
     cluster.run(&crate::proxy::web(1, 2, expose));
     drive(&cluster, "proxies", &[]);
+    drive(&cluster, "networks", &[]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(super) struct ChangedNetwork {
 /// The networks that running services have with other settings.
 ///
 /// # Errors
-/// A job runs in one that this run would not start again.
+/// A job runs in one that this run would not start again, or `--spread` was left out.
 pub(super) async fn changed(
     application: &Application,
     context: &Context,
@@ -47,13 +47,22 @@ pub(super) async fn changed(
     let files: Vec<_> =
         futures::stream::iter(files).buffered(PARALLEL_REQUESTS).try_collect().await?;
     let mut members: BTreeMap<ClusterName, BTreeSet<JobId>> = BTreeMap::new();
+    let is_spread = wanted.values().any(|(_, network)| network.cluster);
     let mut changes = BTreeMap::new();
     for (id, file) in &files {
         for (name, (_, has)) in with_networks_only(id, file).iter().flat_map(networks_of) {
-            let Some((key, network)) = wanted.get(&name) else { continue };
             let declares =
                 file["labels"][COMPOSE_SERVICE_LABEL].is_string() && has.external.is_none();
-            if let Some(setting) = network.changed_setting(has).filter(|_| declares) {
+            // Their data may be on several nodes by now, so that no node could run them all.
+            if declares && has.cluster && !is_spread && application.names.contains(&id.name) {
+                return Err(Failure::failed(format!(
+                    "{id} runs with --spread; add the flag, or stop the services first; \
+                     nothing was changed"
+                )));
+            }
+            let Some((key, network)) = wanted.get(&name) else { continue };
+            let scope = (network.cluster != has.cluster).then_some("scope");
+            if let Some(setting) = scope.or(network.changed_setting(has)).filter(|_| declares) {
                 changes.insert(name.clone(), format!("network {key} has a new value of {setting}"));
             }
             members.entry(name).or_default().insert(id.clone());

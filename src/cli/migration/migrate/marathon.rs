@@ -67,6 +67,9 @@ pub(super) struct MarathonArgs {
     /// Adopt running containers on hosts with an agent
     #[arg(long)]
     adopt: bool,
+    /// Make cluster networks of container networks, with the names of VIP labels
+    #[arg(long)]
+    cluster_networks: bool,
     /// Path of Marathon's state in a ZooKeeper data directory
     #[arg(long, value_name = "PATH", default_value = ROOT)]
     zk_path: String,
@@ -108,6 +111,7 @@ impl MarathonArgs {
         Options {
             project: self.project.project().cloned().unwrap_or_default(),
             only: self.only.as_ref().map(absolute),
+cluster_networks: self.cluster_networks,
             names: self
                 .rename
                 .iter()

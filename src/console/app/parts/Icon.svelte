@@ -19,6 +19,7 @@
     tree: 'M2 2h5v3H2zM9 6.5h5v3H9zM9 11.5h5v3H9zM4.5 5v8H9M4.5 8H9',
     nodes: 'M4 4h8v8H4zM6.5 1.5V4m3-2.5V4m-3 8v2.5m3-2.5v2.5M1.5 6.5H4m-2.5 3H4m8-3h2.5M12 9.5h2.5',
     servers: 'M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1m-1 7h1',
+    networks: 'M6 2h4v3H6zM2 11h4v3H2zM10 11h4v3h-4zM8 5v3M4 11V8h8v3',
     proxies: 'M1.5 8H6l3-4h5m-2-2 2 2-2 2M6 8l3 4h5m-2-2 2 2-2 2',
     key: `${circle(5, 11, 3)}M7.2 8.8 13.5 2.5M11.5 4.5l2 2`,
     audit: 'M8 1.5l5.5 2V8c0 3-2.5 5.5-5.5 6.5C5 13.5 2.5 11 2.5 8V3.5zM5.5 8l2 2 3-4',
