@@ -325,7 +325,9 @@ impl DryRun {
                 for row in placements.rows().filter(|row| row.job == *job) {
                     let known = self.state.job(job);
                     let ports = known.into_iter().flat_map(|job| job.spec().ports());
-                    let ports = ports.zip(&row.ports).filter(|(port, _)| known.is_none_or(|job| !job.spec().is_cluster_port(port)));
+                    let ports = ports.zip(&row.ports).filter(|(port, _)| {
+                        known.is_none_or(|job| !job.spec().is_cluster_port(port))
+                    });
                     outcome.placements.push(PlannedPlacement {
                         job: row.job.to_string(),
                         index: row.index,

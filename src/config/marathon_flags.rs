@@ -37,10 +37,10 @@ impl MarathonFlags {
         is_secure: bool,
     ) -> Result<Option<Config>, SettingsError> {
         let (tls, anonymous) = (self.marathon_tls, self.marathon_anonymous);
-let cluster_networks = self.marathon_cluster_networks;
+        let cluster_networks = self.marathon_cluster_networks;
         let Some(addr) = self.marathon_addr else {
             let flag = anonymous.map(|_| "marathon-anonymous").or(tls.then_some("marathon-tls"));
-let flag = flag.or(cluster_networks.then_some("marathon-cluster-networks"));
+            let flag = flag.or(cluster_networks.then_some("marathon-cluster-networks"));
             let needs = |flag| Err(SettingsError::Needs { flag, needed: "marathon-addr" });
             return flag.map_or(Ok(None), needs);
         };

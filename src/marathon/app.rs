@@ -68,7 +68,7 @@ pub(super) fn draft(
 
     let mappings = mappings.filter(|_| mapped);
     let (ports, on_host) = app_ports(&mut fields, mappings, process, &mut cluster, notes);
-cluster.write(&mut task);
+    cluster.write(&mut task);
     if on_host && !process {
         task.insert("network_mode".into(), json!("host"));
     }
@@ -197,7 +197,11 @@ pub(super) fn labels(
 }
 
 /// The network mode of an app's or pod's containers.
-pub(super) fn network(list: Vec<JsonFields>, cluster: &mut ClusterNetworks, notes: &mut FindingCollector) -> Option<AppNetwork> {
+pub(super) fn network(
+    list: Vec<JsonFields>,
+    cluster: &mut ClusterNetworks,
+    notes: &mut FindingCollector,
+) -> Option<AppNetwork> {
     let mut found = None;
     for mut fields in list {
         let mode = fields.text("mode", notes).unwrap_or_else(|| "container".to_owned());
@@ -240,7 +244,9 @@ fn app_ports(
     notes: &mut FindingCollector,
 ) -> (TaskPorts, bool) {
     let network = network(fields.objects("networks", notes), cluster, notes);
-if process { cluster.refuse_process(notes); }
+    if process {
+        cluster.refuse_process(notes);
+    }
     let maps = mappings.as_ref().is_some_and(|mappings| !mappings.is_empty());
     let network = network.unwrap_or(if maps { AppNetwork::Bridge } else { AppNetwork::Host });
     let defined = fields.peek("portDefinitions").and_then(Value::as_array).map_or(1, Vec::len);
@@ -268,7 +274,10 @@ if process { cluster.refuse_process(notes); }
                 fields
             };
             let mappings = mappings.into_iter().map(at).collect();
-            return (ports::mappings(mappings, AppNetwork::Bridge, cluster, &mut names, notes), false);
+            return (
+                ports::mappings(mappings, AppNetwork::Bridge, cluster, &mut names, notes),
+                false,
+            );
         }
         return (ports::mappings(mappings, network, cluster, &mut names, notes), false);
     }

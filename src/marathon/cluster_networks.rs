@@ -25,7 +25,13 @@ pub(super) struct ClusterNetworks {
 }
 
 /// Reports a field for which Marathon's API refuses the definition.
-pub(super) fn refuse(field: &str, said: &str, why: &str, remedy: &str, notes: &mut FindingCollector) {
+pub(super) fn refuse(
+    field: &str,
+    said: &str,
+    why: &str,
+    remedy: &str,
+    notes: &mut FindingCollector,
+) {
     notes.essential(field, said, why, remedy);
     notes.caused_by(FindingCause::ClusterNetwork);
 }
@@ -62,12 +68,22 @@ impl ClusterNetworks {
     }
 
     /// Takes the VIPs out of a port's labels. The task listens on `number`; 0 if that is chosen.
-    pub(super) fn take_vips(&mut self, port: &mut JsonFields, number: u16, notes: &mut FindingCollector) {
+    pub(super) fn take_vips(
+        &mut self,
+        port: &mut JsonFields,
+        number: u16,
+        notes: &mut FindingCollector,
+    ) {
         let path = port.at("labels");
-        let Some(Value::Object(labels)) = port.peek_mut("labels").filter(|_| self.is_enabled) else { return };
+        let Some(Value::Object(labels)) = port.peek_mut("labels").filter(|_| self.is_enabled)
+        else {
+            return;
+        };
         labels.retain(|key, value| {
             let is_vip = key.starts_with("VIP") || key.starts_with("vip");
-            if is_vip && let Err((why, remedy)) = self.add_vip(value.as_str().unwrap_or_default(), number) {
+            if is_vip
+                && let Err((why, remedy)) = self.add_vip(value.as_str().unwrap_or_default(), number)
+            {
                 refuse(&format!("{path}.{key}"), &format_value(value), why, &remedy, notes);
             }
             !is_vip
@@ -81,10 +97,15 @@ impl ClusterNetworks {
             return Err(("a VIP needs a cluster network", remedy.to_owned()));
         }
         let Some((alias, port)) = parse_vip(text) else {
-            return Err(("not a valid named VIP", "use /NAME:PORT, for example /db:5432".to_owned()));
+            return Err((
+                "not a valid named VIP",
+                "use /NAME:PORT, for example /db:5432".to_owned(),
+            ));
         };
         if port != number {
-            let remedy = format!("listen on containerPort {port}, or change the port of the VIP and its callers");
+            let remedy = format!(
+                "listen on containerPort {port}, or change the port of the VIP and its callers"
+            );
             return Err(("the port of a VIP must be the container's", remedy));
         }
         if self.aliases.len() == TASK_OPTION_ITEMS_MAX {
@@ -117,6 +138,7 @@ fn parse_vip(text: &str) -> Option<(String, u16)> {
             && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
     };
     let alias = format!("{name}.{VIP_DOMAIN}");
-    let is_valid = alias.len() <= 253 && name.split('.').all(is_label) && name.parse::<IpAddr>().is_err();
+    let is_valid =
+        alias.len() <= 253 && name.split('.').all(is_label) && name.parse::<IpAddr>().is_err();
     is_valid.then_some((alias, port))
 }

@@ -74,7 +74,8 @@ pub(super) fn draft(
         &mut environment,
         notes,
     );
-    let network = network(fields.objects("networks", notes), &mut cluster, notes).unwrap_or(AppNetwork::Host);
+    let network =
+        network(fields.objects("networks", notes), &mut cluster, notes).unwrap_or(AppNetwork::Host);
     let user = fields.text("user", notes);
     let (volumes, local) = sources(fields.objects("volumes", notes), name, &secrets, notes);
     let common = PodSettings { secrets, environment, user, network, volumes, marathon_env };
@@ -103,7 +104,9 @@ pub(super) fn draft(
         slots += made.slots;
         draft.tasks.push((Some(task_name), made.task));
     }
-    if let Some((_, first)) = draft.tasks.first_mut() { cluster.write(first); }
+    if let Some((_, first)) = draft.tasks.first_mut() {
+        cluster.write(first);
+    }
     if first_container.is_some() && draft.tasks.iter().any(|(_, task)| !task.contains_key("image"))
     {
         let why = "those without an image are on the host's network, and don't share localhost with the others";
@@ -210,9 +213,16 @@ fn task(
     if let Some(user) = user.filter(|user| !user.is_empty()) {
         task.insert("user".into(), json!(user));
     }
-    if image.is_none() { cluster.refuse_process(notes); }
-    let ports =
-        ports::mappings(fields.objects("endpoints", notes), common.network, cluster, port_names, notes);
+    if image.is_none() {
+        cluster.refuse_process(notes);
+    }
+    let ports = ports::mappings(
+        fields.objects("endpoints", notes),
+        common.network,
+        cluster,
+        port_names,
+        notes,
+    );
     let mut environment = common.marathon_env.clone();
     environment.extend(ports.environment.iter().map(|(key, value)| (key.clone(), json!(value))));
     environment.extend(common.environment.clone());

@@ -107,7 +107,7 @@ pub(super) fn definitions(
         ports.service.push(u64::from(number));
         let name = fields.text("name", notes).filter(|name| !name.is_empty());
         let transports = transports(&mut fields, notes);
-cluster.take_vips(&mut fields, host.unwrap_or(0), notes);
+        cluster.take_vips(&mut fields, host.unwrap_or(0), notes);
         labels(&mut fields, notes);
         fields.finish(notes);
         let slot = PortSlot { tcp: None, marathon_name: name, inside: 0, host };
@@ -135,7 +135,7 @@ pub(super) fn mappings(
         ports.service.push(fields.integer("servicePort", notes).unwrap_or(0));
         let name = fields.text("name", notes).filter(|name| !name.is_empty());
         let transports = transports(&mut fields, notes);
-cluster.take_vips(&mut fields, host.filter(|_| inside == 0).unwrap_or(inside), notes);
+        cluster.take_vips(&mut fields, host.filter(|_| inside == 0).unwrap_or(inside), notes);
         labels(&mut fields, notes);
         fields.report_lost(
             "networkNames",
@@ -148,12 +148,12 @@ cluster.take_vips(&mut fields, host.filter(|_| inside == 0).unwrap_or(inside), n
             refuse(&fields.at("hostPort"), "0", why, "remove hostPort, or set a number", notes);
         }
         if network == AppNetwork::Container && !published {
- if !cluster.is_member() {
-            notes.adapted(
-                &fields.at("hostPort"),
-                "",
-                "the container had its own IP address; now the port is published on the node",
-                "callers find it with `orch endpoints`; for marathon-lb or Traefik, use \
+            if !cluster.is_member() {
+                notes.adapted(
+                    &fields.at("hostPort"),
+                    "",
+                    "the container had its own IP address; now the port is published on the node",
+                    "callers find it with `orch endpoints`; for marathon-lb or Traefik, use \
                      container/bridge",
                 );
             }

@@ -135,7 +135,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
             addr: server_addr(number, MARATHON),
             tls: false,
             anonymous: None,
-cluster_networks: false,
+            cluster_networks: false,
         }),
         history_size: 0,
         traces: None,

@@ -217,7 +217,7 @@ impl<'s> RowBuilder<'s> {
             container_id: None,
             ports: BTreeMap::new(),
             address: None,
-network_address: None,
+            network_address: None,
             port_addresses: BTreeMap::new(),
             restarts: 0,
             replica_restarts: None,
@@ -255,7 +255,8 @@ pub(crate) fn state_name(alloc: &Allocation) -> &'static str {
 
 /// An allocation as a row.
 pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
-    let mut ports: BTreeMap<_, _> = alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect();
+    let mut ports: BTreeMap<_, _> =
+        alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect();
     let mut port_addresses = port_addresses(state, alloc);
     if let Some(spec) = alloc.grant.address.and_then(|_| state.spec_of(alloc)) {
         for port in spec.ports() {
@@ -281,7 +282,7 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         ports,
         address: state.node(&alloc.node).map(|node| node.address.clone()),
         network_address: alloc.grant.address.map(|address| address.to_string()),
-port_addresses,
+        port_addresses,
         restarts: alloc.restarts(),
         replica_restarts: state
             .job(&alloc.job)

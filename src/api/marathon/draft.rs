@@ -462,10 +462,13 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         // The setting applies to new definitions, which are the checked ones. A member stays one,
         // so that a server without the setting can't disconnect it.
         let state = self.draft.catalog.state;
-        let is_member = state.job(job).is_some_and(|job| !job.purged && job.spec().cluster_task().is_some());
-        let is_enabled = self.draft.call.listener.config.cluster_networks && state.format() >= THIRD;
+        let is_member =
+            state.job(job).is_some_and(|job| !job.purged && job.spec().cluster_task().is_some());
+        let is_enabled =
+            self.draft.call.listener.config.cluster_networks && state.format() >= THIRD;
         let cluster_networks = is_member || (check && is_enabled);
-        let around = TranslationContext { job, version, needs: &needs, jobs: &self.jobs, cluster_networks };
+        let around =
+            TranslationContext { job, version, needs: &needs, jobs: &self.jobs, cluster_networks };
         let translated = if check { form.accept(around) } else { form.translate(around) };
         let mut translated = translated.map_err(|invalid| self.invalid(form.id(), invalid))?;
         if self.draft.catalog.state.format() < THIRD {

@@ -50,7 +50,10 @@ enum NetworkVerb {
     },
 }
 
-pub(super) async fn networks(context: &Context, project: Option<String>) -> Result<Vec<NetworkRow>, Failure> {
+pub(super) async fn networks(
+    context: &Context,
+    project: Option<String>,
+) -> Result<Vec<NetworkRow>, Failure> {
     let query = ProjectRead { project, consistency: context.consistency };
     let page: Page<NetworkRow> =
         context.client.json(ApiCall::get(["networks"]).query(&query)).await?;

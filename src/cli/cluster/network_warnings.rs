@@ -49,13 +49,20 @@ mod tests {
     fn only_problems_are_listed_and_only_the_first() {
         let node = |i: usize| {
             let problem = (i > 0).then_some("lost");
-            from_value(json!({ "node": format!("n{i}"), "addresses": 1, "held": 0, "problem": problem })).unwrap()
+            from_value(
+                json!({ "node": format!("n{i}"), "addresses": 1, "held": 0, "problem": problem }),
+            )
+            .unwrap()
         };
         let nodes: Vec<TunnelRow> = (0..8).map(node).collect();
         assert_eq!(describe(&[], &nodes[..1]), "");
-        let network = json!({ "project": "a", "name": "b", "members": [], "allow": [], "warnings": ["w"] });
+        let network =
+            json!({ "project": "a", "name": "b", "members": [], "allow": [], "warnings": ["w"] });
         let text = describe(&[from_value(network).unwrap()], &nodes);
         assert!(text.starts_with("\nwarning: network a/b: w\n  see: orch network ls\n"), "{text}");
-        assert!(text.ends_with("node n5: lost\n  and 2 more; see: orch network status\n"), "{text}");
+        assert!(
+            text.ends_with("node n5: lost\n  and 2 more; see: orch network status\n"),
+            "{text}"
+        );
     }
 }

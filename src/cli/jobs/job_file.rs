@@ -59,9 +59,14 @@ pub(crate) fn read_all(
         check_project(&files, project)?;
     }
     if let Some(JobFile { name, .. }) = files.first()
-        && (!compose.only.is_empty() || ((compose.build || compose.spread) && of_compose.is_empty()))
+        && (!compose.only.is_empty()
+            || ((compose.build || compose.spread) && of_compose.is_empty()))
     {
-        let flag = match (compose.only.is_empty(), compose.build) { (false, _) => "--only", (true, true) => "--build", (true, false) => "--spread" };
+        let flag = match (compose.only.is_empty(), compose.build) {
+            (false, _) => "--only",
+            (true, true) => "--build",
+            (true, false) => "--spread",
+        };
         let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
         return Err(Failure::usage(what));
     }

@@ -109,9 +109,12 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
 
 /// The jobs of files that are not stopped, or all to purge; of Compose files, those of all profiles.
 async fn of_files(args: &StopArgs, context: &Context) -> Result<Vec<JobId>, Failure> {
-    let read = |spread| read_all(&args.file, &args.project, &ComposeFlags { spread, ..ComposeFlags::all() });
+    let read = |spread| {
+        read_all(&args.file, &args.project, &ComposeFlags { spread, ..ComposeFlags::all() })
+    };
     // Some files are valid only with --spread, for example with one host port for two services.
-    let JobFiles { files, application } = read(false).or_else(|failure| read(true).map_err(|_| failure))?;
+    let JobFiles { files, application } =
+        read(false).or_else(|failure| read(true).map_err(|_| failure))?;
     let mut named: BTreeSet<JobId> = BTreeSet::new();
     named.extend(files.iter().flat_map(|file| &file.jobs).map(JobSpec::id));
     if let Some(Application { project, names, .. }) = application {

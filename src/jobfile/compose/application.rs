@@ -56,7 +56,9 @@ impl<'w> ComposeModel<'w> {
     /// The keys of the networks that exist outside the files.
     pub(super) fn external_networks(&self) -> BTreeSet<&'w str> {
         let all = self.tree.get("networks").map(Node::entries).unwrap_or_default();
-        let is_set = |node: &Node| matches!(node.value, Value::Map(_)) || node.compose_boolean() == Some(true);
+        let is_set = |node: &Node| {
+            matches!(node.value, Value::Map(_)) || node.compose_boolean() == Some(true)
+        };
         let external = all.iter().filter(|one| one.value.get("external").is_some_and(is_set));
         external.map(|one| one.key.as_str()).collect()
     }
@@ -133,7 +135,7 @@ pub(super) fn application(
         active: active.iter().map(|entry| entry.key.as_str()).collect(),
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
         spread: spread::is_set(&fields, &mut notes, report) || choice.spread,
-groups: BTreeMap::new(),
+        groups: BTreeMap::new(),
         linked: network::linked(&active),
         directory,
         home,

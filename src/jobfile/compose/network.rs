@@ -6,8 +6,8 @@ use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::load::texts;
 use super::merge::as_map;
-use super::{normalize_name, spread};
 use super::service::{ComposeService, MapBuilder, is_empty};
+use super::{normalize_name, spread};
 use crate::keys as job_keys;
 use crate::limits::{NAME_CHARS_MAX, TASK_OPTION_ITEMS_MAX};
 use crate::options::is_host_name;
@@ -47,7 +47,11 @@ fn volumes_of(service: &Node) -> Vec<String> {
 
 /// The group of each service that shares a network or a volume with another one. Replicas of one
 /// service alone only share a volume. Cluster networks don't count.
-pub(super) fn groups(model: &ComposeModel<'_>, services: &[&Entry], notes: &mut ServiceNotes) -> BTreeMap<String, String> {
+pub(super) fn groups(
+    model: &ComposeModel<'_>,
+    services: &[&Entry],
+    notes: &mut ServiceNotes,
+) -> BTreeMap<String, String> {
     let external = model.external_networks();
     let mut data = model.spread.then(|| spread::data_sources(model, services));
     // Each group with what its services share.
@@ -170,7 +174,11 @@ pub(super) fn write(
             network.text("scope", at, "cluster");
             let has_servers = |item: &Item<'_>| texts(item.node).iter().any(|one| !one.is_empty());
             if let Some(dns) = fields.get("dns").filter(has_servers) {
-                spread::refuse(&dns, "only the agent's DNS server has the names of services", report);
+                spread::refuse(
+                    &dns,
+                    "only the agent's DNS server has the names of services",
+                    report,
+                );
             }
         }
         let own = Item { node: &value, path: format!("services.{name}.networks.{key}") };
@@ -180,7 +188,11 @@ pub(super) fn write(
         {
             check(&map, keys::MEMBER, name, notes, report);
             if let Some(address) = map.get("ipv4_address").filter(|item| !is_empty(item)) {
-                if is_cluster { spread::refuse(&address, "the cluster chooses the addresses", report); } else { network.copy("address", Some(address)); }
+                if is_cluster {
+                    spread::refuse(&address, "the cluster chooses the addresses", report);
+                } else {
+                    network.copy("address", Some(address));
+                }
             }
             aliases.extend(map.get("aliases").map(|item| texts(item.node)).unwrap_or_default());
         }
@@ -245,8 +257,8 @@ fn settings(
         }
     }
     if is_spread {
- return spread::check_network(&fields, notes, report);
-}
+        return spread::check_network(&fields, notes, report);
+    }
     network.copy("name", fields.get("name").filter(|name| !is_empty(name)));
     network.copy("internal", fields.get("internal"));
     network.copy("ipv6", fields.get("enable_ipv6"));

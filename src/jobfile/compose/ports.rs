@@ -45,7 +45,10 @@ pub(super) fn write(
             || port.protocol == Protocol::Udp
             || !port.addresses.iter().all(IpAddr::is_unspecified);
         if is_spread && port.host.is_none() && port.addresses.iter().all(IpAddr::is_unspecified) {
-            notes.add(service.name, "on a cluster network, a port without a host port is not published");
+            notes.add(
+                service.name,
+                "on a cluster network, a port without a host port is not published",
+            );
         }
         let is_balanced = shares_node || (is_spread && replicas > 1 && !is_direct);
         if let Some(host) = port.host.take_if(|_| is_balanced) {

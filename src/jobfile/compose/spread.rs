@@ -39,7 +39,11 @@ pub(super) fn refuse(item: &Item<'_>, why: &str, report: &mut Diagnostics) {
 }
 
 /// Checks the settings of a network that becomes a cluster network.
-pub(super) fn check_network(fields: &Fields<'_>, notes: &mut ServiceNotes, report: &mut Diagnostics) {
+pub(super) fn check_network(
+    fields: &Fields<'_>,
+    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
+) {
     for (key, why) in [
         ("internal", "members of a cluster network can reach the outside"),
         ("enable_ipv6", "cluster networks have only IPv4"),
@@ -63,7 +67,10 @@ pub(super) fn check_network(fields: &Fields<'_>, notes: &mut ServiceNotes, repor
         refuse(&item, "the only option of cluster networks is encrypted", report);
     }
     for key in ["name", "attachable"].into_iter().filter(|key| fields.get(key).is_some()) {
-        notes.add("", format!("with spread, only the project's jobs can join a network, despite {key}"));
+        notes.add(
+            "",
+            format!("with spread, only the project's jobs can join a network, despite {key}"),
+        );
     }
 }
 
@@ -102,7 +109,10 @@ fn prefixes(path: &str) -> impl Iterator<Item = &str> {
 
 /// The data of each service: named volumes, and the paths that some service writes to. A path
 /// counts as the outermost mounted one that contains it.
-pub(super) fn data_sources(model: &ComposeModel<'_>, services: &[&Entry]) -> BTreeMap<String, Vec<String>> {
+pub(super) fn data_sources(
+    model: &ComposeModel<'_>,
+    services: &[&Entry],
+) -> BTreeMap<String, Vec<String>> {
     let mut mounts = Vec::new();
     for service in services {
         if let Some(Value::List(items)) = service.value.get("volumes").map(|node| &node.value) {
@@ -114,11 +124,17 @@ pub(super) fn data_sources(model: &ComposeModel<'_>, services: &[&Entry]) -> BTr
     let outermost = |mount: &DataMount| {
         prefixes(&mount.source).find(|path| mounted.contains(*path)).unwrap_or_default().to_owned()
     };
-    let written: BTreeSet<String> =
-        mounts.iter().filter(|(_, mount)| mount.has_state).map(|(_, mount)| outermost(mount)).collect();
+    let written: BTreeSet<String> = mounts
+        .iter()
+        .filter(|(_, mount)| mount.has_state)
+        .map(|(_, mount)| outermost(mount))
+        .collect();
     let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (service, mount) in &mounts {
-        sources.entry((*service).to_owned()).or_default().extend(written.get(&outermost(mount)).cloned());
+        sources
+            .entry((*service).to_owned())
+            .or_default()
+            .extend(written.get(&outermost(mount)).cloned());
     }
     sources
 }

@@ -149,11 +149,14 @@ fn app(spec: &JobSpec, task: &TaskSpec) -> Map<String, Value> {
                 "containerPort": port.container.unwrap_or(0), "hostPort": port.host.unwrap_or(0),
                 "servicePort": service, "name": port.name, "protocol": port.protocol,
             }));
-            if port.host.is_none() && task.has_cluster_network() { mapping.shift_remove("hostPort"); }
+            if port.host.is_none() && task.has_cluster_network() {
+                mapping.shift_remove("hostPort");
+            }
             Value::Object(mapping)
         };
         container["portMappings"] = ports.map(mapping).collect();
-        let joined = task.cluster_networks().map(|(name, _)| json!({ "mode": "container", "name": name }));
+        let joined =
+            task.cluster_networks().map(|(name, _)| json!({ "mode": "container", "name": name }));
         let bridge = (!task.has_cluster_network()).then(|| json!({ "mode": "container/bridge" }));
         app.insert("networks".to_owned(), joined.chain(bridge).collect());
     }

@@ -130,7 +130,9 @@ impl<'t> MarathonTaskView<'t> {
 
     /// Its address on cluster networks, or else that of its node, if that is known.
     pub fn addresses(&self) -> Vec<IpAddressEntry<'t>> {
-if let Some(own) = self.alloc.grant.address { return vec![IpAddressEntry { ip_address: own.to_string().into(), protocol: "IPv4" }]; }
+        if let Some(own) = self.alloc.grant.address {
+            return vec![IpAddressEntry { ip_address: own.to_string().into(), protocol: "IPv4" }];
+        }
         let known = self.node.and_then(|node| {
             let ip_address = node.advertised_address();
             let protocol =
@@ -143,7 +145,11 @@ if let Some(own) = self.alloc.grant.address { return vec![IpAddressEntry { ip_ad
     /// None for a port that is only reached on cluster networks.
     fn host_port(&self, port: &PortSpec) -> Option<u16> {
         let grant = &self.alloc.grant;
-        grant.ports.get(&port.name).copied().filter(|_| self.spec.cluster_endpoint(port, grant).is_none())
+        grant
+            .ports
+            .get(&port.name)
+            .copied()
+            .filter(|_| self.spec.cluster_endpoint(port, grant).is_none())
     }
 
     fn ports_of(&self, task: &TaskSpec) -> Vec<u16> {
@@ -155,15 +161,19 @@ if let Some(own) = self.alloc.grant.address { return vec![IpAddressEntry { ip_ad
         let port = self.spec.tasks.first().and_then(|task| task.ports.get(index));
         match port.and_then(|port| self.spec.cluster_endpoint(port, &self.alloc.grant)) {
             Some(endpoint) => endpoint.to_string(),
-            None => format!("{}:{}", self.host(), port.and_then(|port| self.host_port(port)).unwrap_or(0)),
+            None => format!(
+                "{}:{}",
+                self.host(),
+                port.and_then(|port| self.host_port(port)).unwrap_or(0)
+            ),
         }
     }
 
     /// The host ports of its first task: no more than there are service ports, since a port of TCP
     /// and UDP is two in the job.
     pub fn ports(&self) -> Vec<u16> {
-let ports = self.spec.tasks.iter().take(1).flat_map(|task| &task.ports);
-ports.take(self.service_ports.len()).filter_map(|port| self.host_port(port)).collect()
+        let ports = self.spec.tasks.iter().take(1).flat_map(|task| &task.ports);
+        ports.take(self.service_ports.len()).filter_map(|port| self.host_port(port)).collect()
     }
 
     /// Its state and condition; see [`state_names`].

@@ -24,8 +24,13 @@ fn sent(json: Value, before: Option<&AppDocument>) -> AppDocument {
 
 fn spec(form: &AppDocument) -> JobSpec {
     let (job, needs, jobs) = ("web".parse().unwrap(), BTreeSet::new(), BTreeMap::new());
-    let around =
-        TranslationContext { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs, cluster_networks: false };
+    let around = TranslationContext {
+        job: &job,
+        version: Timestamp(1),
+        needs: &needs,
+        jobs: &jobs,
+        cluster_networks: false,
+    };
     form.accept(around).unwrap().spec
 }
 

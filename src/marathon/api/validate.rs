@@ -184,7 +184,8 @@ impl AppDocument {
             );
         }
         let definition = Definition { id: self.id.clone(), kind: self.kind, json, needs };
-        let (job, findings) = translate_one(&definition, context.job, &names, context.cluster_networks);
+        let (job, findings) =
+            translate_one(&definition, context.job, &names, context.cluster_networks);
         (job.map(|(job, _)| job.spec), findings)
     }
 }

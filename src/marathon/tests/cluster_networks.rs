@@ -17,7 +17,8 @@ fn document(kind: DefinitionKind, json: &Value) -> AppDocument {
 }
 
 fn app(network: &Value, ports: &[Value]) -> AppDocument {
-    let container = json!({ "type": "DOCKER", "docker": { "image": "x:1" }, "portMappings": ports });
+    let container =
+        json!({ "type": "DOCKER", "docker": { "image": "x:1" }, "portMappings": ports });
     document(DefinitionKind::App, &json!({ "networks": [network], "container": container }))
 }
 
@@ -31,7 +32,13 @@ fn vip(text: &str) -> Value {
 
 fn accept(form: &AppDocument, cluster_networks: bool) -> Result<TranslatedJob, InvalidDefinition> {
     let (job, needs, jobs) = ("db".parse().unwrap(), BTreeSet::new(), BTreeMap::new());
-    form.accept(TranslationContext { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs, cluster_networks })
+    form.accept(TranslationContext {
+        job: &job,
+        version: Timestamp(1),
+        needs: &needs,
+        jobs: &jobs,
+        cluster_networks,
+    })
 }
 
 fn networks(spec: &JobSpec) -> Value {
@@ -55,7 +62,10 @@ fn with_the_setting_a_vip_is_a_name_on_the_network() {
         { "name": "a", "image": image },
         { "name": "b", "image": image, "endpoints": [vip("shopdb:5432")] },
     ] });
-    assert_eq!(networks(&accept(&document(DefinitionKind::Pod, &pod), true).unwrap().spec), expected);
+    assert_eq!(
+        networks(&accept(&document(DefinitionKind::Pod, &pod), true).unwrap().spec),
+        expected
+    );
 }
 
 #[test]
@@ -65,7 +75,10 @@ fn what_can_have_no_effect_is_refused_only_with_the_setting() {
         (app(&named("n"), &[vip("/db:80")]), "containerPort 80"),
         (app(&named("n"), &[vip("192.0.2.1:5432")]), "/NAME:PORT"),
         (app(&named("n"), &[vip("/:5432")]), "/NAME:PORT"),
-        (app(&json!({ "mode": "container/bridge" }), &[vip("/db:5432")]), "needs a cluster network"),
+        (
+            app(&json!({ "mode": "container/bridge" }), &[vip("/db:5432")]),
+            "needs a cluster network",
+        ),
         (app(&named("n"), &[json!({ "containerPort": 80, "hostPort": 0 })]), "fixed host ports"),
         (document(DefinitionKind::App, &process), "without an image"),
     ] {
@@ -105,7 +118,16 @@ fn a_member_shows_its_address_and_only_published_ports() {
         "health": Health::Unknown, "created_at": 1, "changed_at": 1, "health_since": 1,
     }))
     .unwrap();
-    let task = MarathonTaskView { app: "/db", alloc: &alloc, spec: &spec, version: Timestamp(1), node: None, service_ports: &[1, 2], now: Timestamp(1), restarts: 0 };
+    let task = MarathonTaskView {
+        app: "/db",
+        alloc: &alloc,
+        spec: &spec,
+        version: Timestamp(1),
+        node: None,
+        service_ports: &[1, 2],
+        now: Timestamp(1),
+        restarts: 0,
+    };
     assert_eq!(task.ports(), [8080]);
     assert_eq!(json!(task.addresses())[0]["ipAddress"], "10.192.0.2");
     assert_eq!([task.endpoint(0), task.endpoint(1)], ["10.192.0.2:5432", "n1:8080"]);

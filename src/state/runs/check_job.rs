@@ -23,9 +23,13 @@ impl State {
         let host = self.node(&alloc.node)?.advertised_address().to_owned();
         let mut names = spec.expose.keys().chain(spec.ports().map(|port| &port.name));
         let port = names.find_map(|name| Some((name, alloc.grant.ports.get(name)?)));
-        let Some((name, port)) = port else { return Some(alloc.grant.address.map_or(host, |own| own.to_string())) };
-let named = spec.ports().find(|port| port.name == *name);
-if let Some(endpoint) = named.and_then(|port| spec.cluster_endpoint(port, &alloc.grant)) { return Some(endpoint.to_string()); }
+        let Some((name, port)) = port else {
+            return Some(alloc.grant.address.map_or(host, |own| own.to_string()));
+        };
+        let named = spec.ports().find(|port| port.name == *name);
+        if let Some(endpoint) = named.and_then(|port| spec.cluster_endpoint(port, &alloc.grant)) {
+            return Some(endpoint.to_string());
+        }
         let own = spec.tasks.iter().find_map(|task| task.options.addresses.get(name));
         let host = own.map_or(host, ToString::to_string);
         Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })

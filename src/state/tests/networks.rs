@@ -71,7 +71,8 @@ fn no_address_block_or_key_has_two_holders() {
 #[test]
 fn a_running_container_is_not_adopted_into_a_network() {
     let containers = [("db".parse().unwrap(), "c1".to_owned())].into();
-    let one = Adoption { index: 0, node: node(1), ports: Vec::new(), containers, origin: String::new() };
+    let one =
+        Adoption { index: 0, node: node(1), ports: Vec::new(), containers, origin: String::new() };
     let (_, why) = with_nodes(1).adoption_problem(&member(), &[one]).unwrap();
     assert!(why.contains("scope: cluster"), "{why}");
 }

@@ -20,16 +20,20 @@ pub fn feed(data: &[u8]) {
         _ => serde_json::from_slice(bytes).ok(),
     };
     let Some(json) = json else { return };
-let cluster_networks = choice & 2 != 0;
+    let cluster_networks = choice & 2 != 0;
     if let Some(fields) = json.as_object() {
         let kind = if fields.contains_key("containers") {
             DefinitionKind::Pod
         } else {
             DefinitionKind::App
         };
-        through_the_api(&AppDocument::from_request("/a", kind, fields.clone(), None, false), cluster_networks);
+        through_the_api(
+            &AppDocument::from_request("/a", kind, fields.clone(), None, false),
+            cluster_networks,
+        );
     }
-    let translation = translate(&definitions(json), &Options { cluster_networks, ..Options::default() });
+    let translation =
+        translate(&definitions(json), &Options { cluster_networks, ..Options::default() });
     for job in translation.jobs {
         assert_eq!(jobfile::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
     }
@@ -41,8 +45,13 @@ let cluster_networks = choice & 2 != 0;
 /// What is accepted can be shown as a job is, and changes nothing when it is sent again.
 fn through_the_api(form: &AppDocument, cluster_networks: bool) {
     let (Ok(job), needs, jobs) = ("a".parse(), BTreeSet::new(), BTreeMap::new()) else { return };
-    let around =
-        TranslationContext { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs, cluster_networks };
+    let around = TranslationContext {
+        job: &job,
+        version: Timestamp(1),
+        needs: &needs,
+        jobs: &jobs,
+        cluster_networks,
+    };
     let Ok(accepted) = form.check_types().and_then(|()| form.accept(around)) else { return };
     let spec = accepted.spec;
     let _ = merge(&spec, &spec, &spec, form);

@@ -111,7 +111,7 @@ impl MarathonArgs {
         Options {
             project: self.project.project().cloned().unwrap_or_default(),
             only: self.only.as_ref().map(absolute),
-cluster_networks: self.cluster_networks,
+            cluster_networks: self.cluster_networks,
             names: self
                 .rename
                 .iter()

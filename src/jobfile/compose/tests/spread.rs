@@ -17,7 +17,12 @@ fn the_flag_and_the_extension_make_cluster_networks() {
     let found = read_chosen(&["c.yaml"], &[("c.yaml", text.as_str())], &choice).unwrap();
     assert!(!suggests(&found));
     assert_eq!(found.jobs, good(&format!("{SPREAD}{text}")).jobs);
-    assert!(found.jobs.iter().all(|job| job.cluster_task().is_some() && job.placement.together.is_none()));
+    assert!(
+        found
+            .jobs
+            .iter()
+            .all(|job| job.cluster_task().is_some() && job.placement.together.is_none())
+    );
     let (name, network) = found.jobs[0].tasks[0].cluster_networks().next().unwrap();
     assert_eq!(name.as_str(), "default");
     assert_eq!(network.aliases, ["first", "sql"]);
@@ -58,14 +63,21 @@ fn what_a_cluster_network_lacks_is_refused() {
         ("init: true", "ipam: { config: [{ subnet: 10.5.0.0/16 }] }", "ipam"),
         ("init: true", "driver_opts: { mtu: 1200 }", "driver_opts"),
     ] {
-        let found = problems(&format!("{SPREAD}{}networks: {{ default: {{ {network} }} }}", with_keys(keys)));
-        assert!(found.iter().all(|one| one.contains(field) && one.contains("with spread")), "{found:?}");
+        let found = problems(&format!(
+            "{SPREAD}{}networks: {{ default: {{ {network} }} }}",
+            with_keys(keys)
+        ));
+        assert!(
+            found.iter().all(|one| one.contains(field) && one.contains("with spread")),
+            "{found:?}"
+        );
     }
 }
 
 #[test]
 fn proxies_publish_the_ports_that_they_can() {
-    let found = good(&format!("{SPREAD}{}", with_keys("scale: 3, ports: ['8080:80', '53:53/udp', '90']")));
+    let found =
+        good(&format!("{SPREAD}{}", with_keys("scale: 3, ports: ['8080:80', '53:53/udp', '90']")));
     let spec = job(&found, "a");
     assert_eq!(spec.ports().filter_map(|port| port.host).collect::<Vec<_>>(), [53]);
     assert_eq!(spec.expose.len(), 1);
