@@ -47,6 +47,7 @@ pub mod services;
 pub mod start;
 pub mod store;
 mod tables;
+mod topology;
 pub mod tree;
 mod warm_steps;
 mod tunnel;

@@ -49,7 +49,7 @@ pub struct Options {
 }
 
 /// Agents per connection; a server accepts at most 200 streams on one.
-const AGENTS_PER_CONNECTION: usize = 100;
+pub(super) const AGENTS_PER_CONNECTION: usize = 100;
 /// Delay before an agent connects again.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Agents that connect at the same time.
@@ -285,6 +285,16 @@ pub(super) async fn connect_all(
     addr: String,
     silence: HeartbeatControl,
 ) -> Result<Vec<NodeName>, ServerError> {
+    connect_all_as(options, addr, silence, |_, _| {}).await
+}
+
+/// The same with a function that changes what the node with a number registers.
+pub(super) async fn connect_all_as(
+    options: Options,
+    addr: String,
+    silence: HeartbeatControl,
+    describe: fn(usize, &mut NodeSpec),
+) -> Result<Vec<NodeName>, ServerError> {
     let mut channels = Vec::new();
     for _ in 0..options.nodes.div_ceil(AGENTS_PER_CONNECTION) {
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(setup)?;
@@ -295,7 +305,8 @@ pub(super) async fn connect_all(
             let channel = channels[number / AGENTS_PER_CONNECTION].clone();
             let (options, silence) = (options.clone(), silence.clone());
             async move {
-                let agent = SimulatedAgent::connect(number, &options, channel.clone()).await?;
+                let agent =
+                    SimulatedAgent::connect(number, &options, channel.clone(), describe).await?;
                 let name = agent.name.clone();
                 let silence = (number < options.silent).then_some(silence.clone()).ok_or(silence);
                 // Spreads the heartbeats evenly, as in a real cluster.
@@ -306,7 +317,9 @@ pub(super) async fn connect_all(
                     while agent.run(options.heartbeat.as_duration(), first, &silence).await {
                         // Reconnects after a delay, like a real agent.
                         tokio::time::sleep(RECONNECT_DELAY).await;
-                        match SimulatedAgent::connect(number, &options, channel.clone()).await {
+                        match SimulatedAgent::connect(number, &options, channel.clone(), describe)
+                            .await
+                        {
                             Ok(again) => agent = again,
                             Err(_) => return,
                         }
@@ -335,9 +348,10 @@ impl SimulatedAgent {
         number: usize,
         options: &Options,
         channel: Channel,
+        describe: fn(usize, &mut NodeSpec),
     ) -> Result<Self, ServerError> {
         let works = number < 2 * options.silent;
-        let spec = NodeSpec {
+        let mut spec = NodeSpec {
             name: format!("node-{number}").parse().map_err(setup)?,
             agent_id: number as u64 + 1,
             address: "127.0.0.1".to_owned(),
@@ -349,6 +363,7 @@ impl SimulatedAgent {
             port_range: (20_000, 31_999),
             version: String::new(),
         };
+        describe(number, &mut spec);
         let node = pack(&spec).map_err(setup)?.into();
         let (to, queue) = mpsc::channel(AGENT_QUEUE_MAX);
         let hello = from_agent::Message::Hello(v1::Hello { node, ..v1::Hello::default() });

@@ -13,6 +13,7 @@ use crate::consensus::{self, Consensus, Tuning};
 use crate::env::Env;
 use crate::observe::metrics::Metrics;
 use crate::server;
+use crate::server::networks::NetworkService;
 
 /// A server in this process.
 pub(super) struct LocalServer {
@@ -69,11 +70,14 @@ impl LocalServers {
         let (consensus, services) = Consensus::open(own, env, metrics.clone()).await?;
         let (handle, agents) =
             server::start(consensus.clone(), config, clock, metrics, self.stop.clone());
+        let networks =
+            NetworkService::start(consensus.clone(), config.network_range, handle.supervisor());
         let rpc_task = tokio::spawn(async move {
             let server = Server::builder()
                 .add_service(services.raft)
                 .add_service(services.cluster)
-                .add_service(agents);
+                .add_service(agents)
+                .add_service(networks);
             // Ends with the benchmark.
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             let _ = server.serve_with_incoming(incoming).await;
