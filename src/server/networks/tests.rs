@@ -1,5 +1,7 @@
 //! The hub with a real state, and nodes that apply its updates.
 
+mod reuse;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

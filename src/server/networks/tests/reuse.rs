@@ -1,0 +1,147 @@
+//! Addresses under random placements, late updates, lost nodes and new leaders.
+//!
+//! Checks leases, not new placements: the state seldom picks a free address again at once, but may.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use super::{Cluster, OTHER, SHOP, name};
+use crate::limits::LOST_ADDRESS_HOLD_MS;
+use crate::model::allocation::AllocStatus;
+use crate::model::cluster_network::AddressBlock;
+use crate::model::name::AllocId;
+use crate::model::node::NodeState;
+use crate::model::time::Millis;
+use crate::networks::NetworkHub;
+use crate::rpc::{self, v1};
+use crate::state::networks::NetworkChange;
+
+const BOTH: &str = "networks: { shop: { scope: cluster }, other: { scope: cluster } }";
+
+/// What happens to a node, or to the leader.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Run(&'static str),
+    EndOldest,
+    /// It applies the update that is in flight, and the leader sends the next.
+    Deliver,
+    Reconnect,
+    Lose,
+    NewLeader,
+    PassHoldTime,
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        6 => prop::sample::select(vec![SHOP, OTHER, BOTH]).prop_map(Step::Run),
+        4 => Just(Step::EndOldest),
+        12 => Just(Step::Deliver),
+        3 => Just(Step::Reconnect),
+        1 => Just(Step::Lose),
+        1 => Just(Step::NewLeader),
+        1 => Just(Step::PassHoldTime),
+    ]
+}
+
+/// Its nodes get updates only by [`Step::Deliver`].
+struct LaggingCluster {
+    cluster: Cluster,
+    in_flight: BTreeMap<u8, v1::NetworkUpdate>,
+}
+
+fn live_on(cluster: &Cluster, node: u8) -> Vec<AllocId> {
+    let live = cluster.state.allocs_on(&name(node)).filter(|alloc| !alloc.ended());
+    live.map(|alloc| alloc.id).collect()
+}
+
+impl LaggingCluster {
+    fn take(&mut self, node: u8, step: Step) {
+        let cluster = &mut self.cluster;
+        let known = cluster.state.node(&name(node)).unwrap().clone();
+        match step {
+            Step::Run(keys) if known.is_schedulable() => {
+                let job = format!("j{}", cluster.state.stamp().index);
+                cluster.run(&job, keys, node);
+            }
+            Step::EndOldest => {
+                let Some(id) = live_on(cluster, node).into_iter().min() else { return };
+                cluster.report(id, AllocStatus::Failed);
+            }
+            Step::Deliver => {
+                let Some(update) = self.in_flight.remove(&node) else { return };
+                let topology = cluster.nodes.get_mut(&node).unwrap();
+                assert!(update.deltas.iter().all(|one| topology.apply(rpc::unpack(one).unwrap())));
+                cluster.hub.acknowledge(&name(node), update.position);
+                self.in_flight.insert(node, cluster.hub.update(&name(node)));
+            }
+            Step::Reconnect => {
+                cluster.register(node);
+                cluster.hub.subscribe(&name(node), cluster.nodes[&node].digests());
+                cluster.announce(node, None);
+                self.in_flight.insert(node, cluster.hub.update(&name(node)));
+            }
+            Step::Lose if known.state == NodeState::Ready => {
+                self.in_flight.remove(&node);
+                cluster.lose(node);
+            }
+            Step::NewLeader => {
+                self.in_flight.clear();
+                cluster.hub = NetworkHub::default();
+            }
+            Step::PassHoldTime => {
+                cluster.hub.advance(&cluster.state);
+                let later = cluster.state.stamp().at + Millis(LOST_ADDRESS_HOLD_MS);
+                let edits = cluster.hub.sweep(&cluster.state, later);
+                cluster.apply(NetworkChange(edits).into());
+            }
+            Step::Run(_) | Step::Lose => {}
+        }
+        cluster.settle();
+        (1..=3).for_each(|node| self.check_leases(node));
+    }
+
+    fn take_on_all(&mut self, step: Step) {
+        (1..=3).for_each(|node| self.take(node, step));
+    }
+
+    /// Each address that a replica of this node can reach belongs to the allocation that the node
+    /// has for it. A lost node has no replicas.
+    fn check_leases(&self, node: u8) {
+        let (topology, live) = (&self.cluster.nodes[&node], live_on(&self.cluster, node));
+        let used = topology.networks.values().filter(|network| {
+            let mut members = network.members.iter();
+            members.any(|(at, one)| live.contains(&one.alloc) && topology.routes(*at, one.alloc))
+        });
+        let hosts = self.cluster.state.networks().hosts();
+        for (address, member) in used.flat_map(|network| &network.members) {
+            let host = hosts.values().find(|host| host.block == AddressBlock::of(*address));
+            let holder = host.and_then(|host| host.leases.get(&address.octets()[3]));
+            assert_eq!(holder, Some(&member.alloc), "n{node} still routes {address}");
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn an_address_is_free_only_once_no_member_is_routed_to_it(
+        steps in prop::collection::vec((1..=3u8, any_step()), 40..100),
+    ) {
+        let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight: BTreeMap::new() };
+        lagging.cluster.streams.clear();
+        lagging.take_on_all(Step::Reconnect);
+        for (node, step) in steps {
+            lagging.take(node, step);
+        }
+        // And none is held for ever.
+        for step in [Step::Reconnect, Step::Deliver, Step::Deliver, Step::PassHoldTime] {
+            lagging.take_on_all(step);
+        }
+        for node in 1..=3 {
+            let cluster = &lagging.cluster;
+            prop_assert_eq!(cluster.leases(node).unwrap_or(0), live_on(cluster, node).len());
+        }
+    }
+}
