@@ -73,6 +73,11 @@ pub struct PublishedPort {
 }
 
 impl PublishedPort {
+    /// The number that callers connect to.
+    fn reached_at(&self) -> u16 {
+        if self.cluster_address.is_some() { self.inside } else { self.host }
+    }
+
     /// The address on which it is published by an agent that uses `own`.
     pub(super) fn address_on(&self, own: IpAddr) -> IpAddr {
         self.address.unwrap_or(own)
@@ -316,7 +321,8 @@ fn environment(
         }
     }
     let services = assignment.spec.tasks.iter().filter(|task| task.options.step.service);
-    for port in services.flat_map(|task| published_ports(assignment, task)) {
+    let of_services = services.flat_map(|task| published_ports(assignment, task));
+    for port in of_services.filter(|port| port.cluster_address.is_none()) {
         let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
         set(&format!("HOST_PORT_{name}"), port.host.to_string());
     }
@@ -351,7 +357,7 @@ fn environment(
     environment
 }
 
-/// Marathon's variables: its ports are host ports, and also have numbers.
+/// Marathon's variables: its ports are host ports if they are published, and also have numbers.
 fn marathon(
     order: &LaunchSpec,
     assignment: &Assignment,
@@ -362,18 +368,20 @@ fn marathon(
     for port in tasks.flat_map(|task| published_ports(assignment, task)) {
         let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
         set(&format!("ENDPOINT_{name}"), port.inside.to_string());
-        set(&format!("EP_HOST_{name}"), port.host.to_string());
+        if port.cluster_address.is_none() {
+            set(&format!("EP_HOST_{name}"), port.host.to_string());
+        }
         set(&format!("EP_CONTAINER_{name}"), port.inside.to_string());
     }
-    let hosts: Vec<String> = order.ports.iter().map(|port| port.host.to_string()).collect();
+    let hosts: Vec<String> = order.ports.iter().map(|port| port.reached_at().to_string()).collect();
     for (i, port) in order.ports.iter().enumerate() {
         let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
         if i == 0 {
-            set("PORT", port.host.to_string());
+            set("PORT", port.reached_at().to_string());
         }
-        set(&format!("PORT{i}"), port.host.to_string());
-        set(&format!("PORT_{}", port.inside), port.host.to_string());
-        set(&format!("PORT_{name}"), port.host.to_string());
+        set(&format!("PORT{i}"), port.reached_at().to_string());
+        set(&format!("PORT_{}", port.inside), port.reached_at().to_string());
+        set(&format!("PORT_{name}"), port.reached_at().to_string());
     }
     // On the host's network, the number in a port's definition is its service port.
     let defined = assignment.spec.labels.get(LABEL_SERVICE_PORTS);
@@ -413,11 +421,12 @@ mod tests {
             let spec = read(text, Format::Yaml).unwrap().remove(0);
             let ports = [("http", 31_000), ("admin-api", 31_001)];
             let ports = ports.map(|(name, port)| (name.parse().unwrap(), port)).into();
+            let address = spec.cluster_task().map(|_| Ipv4Addr::new(10, 192, 0, 2));
             let assignment = Assignment {
                 id: AllocId(7),
                 version: 1,
                 index: 0,
-                grant: Grant { ports, ..Grant::default() },
+                grant: Grant { ports, address, ..Grant::default() },
                 spec: spec.into(),
                 owners: Vec::new(),
             };
@@ -432,6 +441,10 @@ mod tests {
         let compose = of(&format!("{file}legacy_environment: compose\n"));
         assert!(compose.keys().all(|key| key == "PORT1" || key.starts_with("ORCH_")));
         assert_eq!((plain.get("HOST"), plain["ORCH_HOST"].as_str()), (None, "10.0.0.1"));
+        let network = "networks: { n: { scope: cluster } }";
+        let member = of(&format!("{file}legacy_environment: marathon\n{network}"));
+        assert_eq!((member["PORTS"].as_str(), member["PORT_80"].as_str()), ("80,31001", "80"));
+        assert!(member.values().all(|value| !value.contains("31000")), "{member:?}");
         let legacy = of(&format!("{file}legacy_environment: marathon\n"));
         for (key, value) in [
             ("PORT", "31000"),

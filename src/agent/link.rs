@@ -165,7 +165,7 @@ pub(super) struct LeaderLink {
     /// The log store; none if task output is not stored.
     output: Option<TaskLogStore>,
     sessions: Arc<Semaphore>,
-    /// For sessions.
+    /// For sessions, and for the range that the leader names.
     pub(super) network: ClusterNetwork,
     /// Publishes all known servers to other components.
     known_servers: watch::Sender<Vec<String>>,
@@ -459,6 +459,7 @@ impl LeaderLink {
             self.identity_unsaved = saved.is_err();
             self.publish_servers();
         }
+        self.network.range.send_replace(welcome.network_range.parse().ok());
         Ok(Duration::from_millis(u64::from(welcome.heartbeat_millis.max(100))))
     }
 }

@@ -49,6 +49,12 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> ParsedNetwo
         mode: mode.and_then(|item| self::mode(&item, report)).unwrap_or_default(),
         shared: shared.map(|item| self::shared(&item, report)).unwrap_or_default(),
     };
+    // The engine's DNS server would answer for it, to the containers of all projects.
+    if let Some(item) = fields.get("hostname")
+        && networks.shared.values().any(|network| network.cluster)
+    {
+        item.invalid(report, "is not possible with scope: cluster; use the network's aliases");
+    }
     if let Some(ports) = fields.get("ports").filter(|_| networks.mode == NetworkMode::None) {
         ports.invalid(report, "can't be reached with network_mode: none; remove one of them");
     }

@@ -118,6 +118,9 @@ fn service(
         for item in NETWORK_KEYS.iter().filter_map(|key| fields.get(key)) {
             item.invalid(report, "is the same for a step and its services; move it to the step");
         }
+    } else if let Some(item) = fields.get("networks").filter(|_| task.has_cluster_network()) {
+        // A process finds its services by their host ports, which members don't have.
+        item.invalid(report, "scope: cluster needs a step with an image; set both on the step");
     }
     Some(task)
 }
@@ -177,6 +180,8 @@ mod tests {
     fn options_are_written_as_they_are_read_and_need_format_3() {
         for keys in [
             "warm: true",
+            "networks: { n: { scope: cluster } }",
+            "networks: { n: { scope: cluster } }, services: { db: { image: b } }",
             "services: { db: { image: b }, cache: { image: c, command: [x] } }",
             "questions: { a: {}, b: { type: number, default: 3, timeout: 1m }, c: { default: '' } }",
         ] {
@@ -208,6 +213,12 @@ mod tests {
             ("image: a, services: { it: { image: b } }", "has the name of its step"),
             ("image: a, services: { db: { command: x } }", "the step is a container"),
             ("image: a, services: { db: { image: b, hostname: x } }", "move it to the step"),
+            ("image: a, hostname: x, networks: { n: { scope: cluster } }", "network's aliases"),
+            ("image: a, run: x, warm: true, networks: { n: { scope: cluster } }", "with warm"),
+            (
+                "run: x, services: { db: { image: b, networks: { n: { scope: cluster } } } }",
+                "needs a step with an image",
+            ),
             ("run: x, questions: { a: { type: number, default: x } }", "not a valid number"),
         ] {
             let found = step(keys).unwrap_err();

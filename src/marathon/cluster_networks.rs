@@ -128,14 +128,16 @@ impl ClusterNetworks {
     }
 }
 
-/// The host name and port of `/shop/db:5432`. DC/OS leaves the slashes out.
+/// The host name and port of `/shop/db:5432`. DC/OS leaves the slashes out, writes `-` for `_`, and
+/// trims hyphens. It also drops other characters and shortens long names, which are refused here.
 fn parse_vip(text: &str) -> Option<(String, u16)> {
     let (name, port) = text.rsplit_once(':')?;
     let port = port.parse::<u16>().ok().filter(|port| *port > 0)?;
-    let name = name.replace('/', "").to_ascii_lowercase();
+    let name = name.replace('/', "").replace('_', "-").to_ascii_lowercase();
+    let name = name.split('.').map(|label| label.trim_matches('-')).collect::<Vec<_>>().join(".");
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
-            && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
     };
     let alias = format!("{name}.{VIP_DOMAIN}");
     let is_valid =

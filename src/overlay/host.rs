@@ -114,11 +114,7 @@ impl Overlay {
             return Err(io::Error::other(format!("{block} is not a valid block of {range}")));
         }
         let claim = claim()?;
-        if let Some(route) = routing::route_collisions(range)?.first() {
-            return Err(io::Error::other(format!(
-                "the range {range} collides with the host's route {route}; use another range"
-            )));
-        }
+        routing::check_range(range)?;
         let (peers, networks) = (usable_peers(&config, topology), topology.networks.clone());
         let mut host =
             HostState { config, tunnel: None, mtu: MTU, peers, networks, installed: None };
@@ -163,8 +159,10 @@ impl Overlay {
             )));
         }
         let mut host = lock(&self.host);
-        links::bind(address, mac).map_err(context("can't bind the container's interface"))?;
-        host.update_filter()
+        let mac =
+            links::bind(address, mac).map_err(context("can't bind the container's interface"))?;
+        host.update_filter()?;
+        links::probe_neighbour(address, mac)
     }
 
     /// Restores what other programs have removed, and follows the MTU of the host's routes. Call it

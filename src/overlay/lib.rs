@@ -26,7 +26,8 @@ mod tests;
 
 pub use host::{Overlay, remove, support};
 pub use ipnet::Ipv4Net;
-pub use routing::route_collisions;
+pub use netlink::{Attributes, read_replies};
+pub use routing::{check_range, route_collisions};
 pub use types::{
     BRIDGE, Backend, Config, MTU, Network, PathCheck, Peer, PeerStatus, PrivateKey, PublicKey,
     Status, Topology, node_address,

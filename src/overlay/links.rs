@@ -38,7 +38,7 @@ const IPV4_DEVCONF_SRC_VMARK: u16 = 24;
 const IPV4_DEVCONF_PROXY_ARP_PVLAN: u16 = 25;
 const NDA_DST: u16 = 1;
 const NDA_LLADDR: u16 = 2;
-const NUD_STALE: u16 = 4;
+const NUD_PROBE: u16 = 0x10;
 const NDTA_NAME: u16 = 1;
 const NDTA_PARMS: u16 = 6;
 const NDTPA_IFINDEX: u16 = 1;
@@ -159,8 +159,8 @@ pub(crate) fn configure_bridge(index: u32) -> io::Result<()> {
 }
 
 /// Isolates a container's port, and stores its binding as the alias. A bound port is never bound
-/// again, so a container gains nothing by changing its MAC address.
-pub(crate) fn bind(address: Ipv4Addr, mac: &str) -> io::Result<()> {
+/// again, so a container gains nothing by changing its MAC address. Returns that address.
+pub(crate) fn bind(address: Ipv4Addr, mac: &str) -> io::Result<[u8; 6]> {
     let alias = format!("{address} {mac}");
     let bytes = parse_mac(mac).ok_or(io::ErrorKind::InvalidInput)?;
     let ports = ports()?;
@@ -173,15 +173,19 @@ pub(crate) fn bind(address: Ipv4Addr, mac: &str) -> io::Result<()> {
     let found: Vec<_> = ports.iter().filter(|port| port.alias.is_empty()).filter(has_mac).collect();
     let port = match found[..] {
         [port] => port,
-        [] if ports.iter().any(|port| port.alias == alias) => return Ok(()),
+        [] if ports.iter().any(|port| port.alias == alias) => return Ok(bytes),
         _ => return Err(io::Error::other(format!("{} ports of {BRIDGE} have {mac}", found.len()))),
     };
     let isolated = attrs().nest(IFLA_INFO_SLAVE_DATA, attrs().bytes(IFLA_BRPORT_ISOLATED, &[1]));
     change(&header(port.index).nest(IFLA_LINKINFO, isolated))?;
-    // The address may have had another MAC address a moment ago.
+    set_alias(port.index, &alias).map(|()| bytes)
+}
+
+/// Replaces the MAC address that the host knows, and sends an ARP request. From that the container
+/// learns the node's, so that a DNS query from before the binding need not wait for a retry.
+pub(crate) fn probe_neighbour(address: Ipv4Addr, mac: [u8; 6]) -> io::Result<()> {
     let bridge = index(BRIDGE)?.to_ne_bytes();
-    let entry = [&[AF_INET, 0, 0, 0][..], &bridge, &NUD_STALE.to_ne_bytes(), &[0, 0]].concat();
-    let entry = Payload(entry).bytes(NDA_DST, &address.octets()).bytes(NDA_LLADDR, &bytes);
-    route(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, &entry)?;
-    set_alias(port.index, &alias)
+    let entry = [&[AF_INET, 0, 0, 0][..], &bridge, &NUD_PROBE.to_ne_bytes(), &[0, 0]].concat();
+    let entry = Payload(entry).bytes(NDA_DST, &address.octets()).bytes(NDA_LLADDR, &mac);
+    route(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, &entry).map(drop)
 }

@@ -74,8 +74,8 @@ pub(crate) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N
 }
 
 /// The attributes of a reply.
-#[derive(Clone, Copy)]
-pub(crate) struct Attributes<'a>(pub(crate) &'a [u8]);
+#[derive(Debug, Clone, Copy)]
+pub struct Attributes<'a>(pub &'a [u8]);
 
 impl<'a> Iterator for Attributes<'a> {
     type Item = (u16, &'a [u8]);
@@ -157,24 +157,31 @@ fn receive(socket: &OwnedFd, flags: RecvFlags) -> Result<Vec<Vec<u8>>, Errno> {
     let (mut buffer, mut replies) = (vec![0; 1 << 16], Vec::new());
     loop {
         let (len, _) = retry_on_intr(|| net::recv(socket, &mut buffer[..], flags))?;
-        let mut rest = &buffer[..len];
-        while let Some([a, b, c, d, e, f, g, h]) = array_at(rest, 0) {
-            let len = u32::from_ne_bytes([a, b, c, d]) as usize;
-            // An error repeats the request, and may be truncated.
-            let payload = rest.get(HEADER_LEN..len.min(rest.len())).ok_or(Errno::BADMSG)?;
-            if u16::from_ne_bytes([g, h]) & NLM_F_DUMP_INTR != 0 {
-                return Err(Errno::INTR);
-            }
-            if matches!(u16::from_ne_bytes([e, f]), NLMSG_ERROR | NLMSG_DONE) {
-                return match array_at(payload, 0).map(i32::from_ne_bytes) {
-                    Some(code @ -4095..0) => Err(Errno::from_raw_os_error(-code)),
-                    _ => Ok(replies),
-                };
-            }
-            replies.push(payload.to_vec());
-            rest = rest.get(len.next_multiple_of(4)..).unwrap_or_default();
+        if read_replies(&buffer[..len], &mut replies)? {
+            return Ok(replies);
         }
     }
+}
+
+/// Adds the payloads of a netlink datagram to `replies`. True if it is the last one.
+pub fn read_replies(mut rest: &[u8], replies: &mut Vec<Vec<u8>>) -> Result<bool, Errno> {
+    while let Some([a, b, c, d, e, f, g, h]) = array_at(rest, 0) {
+        let len = u32::from_ne_bytes([a, b, c, d]) as usize;
+        // An error repeats the request, and may be truncated.
+        let payload = rest.get(HEADER_LEN..len.min(rest.len())).ok_or(Errno::BADMSG)?;
+        if u16::from_ne_bytes([g, h]) & NLM_F_DUMP_INTR != 0 {
+            return Err(Errno::INTR);
+        }
+        if matches!(u16::from_ne_bytes([e, f]), NLMSG_ERROR | NLMSG_DONE) {
+            return match array_at(payload, 0).map(i32::from_ne_bytes) {
+                Some(code @ -4095..0) => Err(Errno::from_raw_os_error(-code)),
+                _ => Ok(true),
+            };
+        }
+        replies.push(payload.to_vec());
+        rest = rest.get(len.next_multiple_of(4)..).unwrap_or_default();
+    }
+    Ok(false)
 }
 
 /// Treats one error as an empty reply.

@@ -127,6 +127,16 @@ pub fn route_collisions(range: Ipv4Net) -> io::Result<Vec<String>> {
     Ok(collisions)
 }
 
+/// Fails with the first of the [`route_collisions`].
+pub fn check_range(range: Ipv4Net) -> io::Result<()> {
+    match route_collisions(range)?.first() {
+        Some(route) => Err(io::Error::other(format!(
+            "the range {range} collides with the host's route {route}; set another --network-range"
+        ))),
+        None => Ok(()),
+    }
+}
+
 pub(crate) fn is_inside(range: Ipv4Net, endpoint: SocketAddr) -> bool {
     matches!(endpoint.ip().to_canonical(), IpAddr::V4(address) if range.contains(&address))
 }

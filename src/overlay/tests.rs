@@ -28,16 +28,15 @@ fn retry<T>(call: impl Fn() -> std::io::Result<T>) -> T {
     (0..100).find_map(attempt).unwrap_or_else(|| call().unwrap())
 }
 
-fn hosts() -> Option<[TestHost; 2]> {
-    let hosts =
-        rustix::process::geteuid().is_root().then(|| TestHost::pair(support().unwrap()))?.unwrap();
+fn hosts() -> [TestHost; 2] {
+    let hosts = support().and_then(TestHost::pair).expect("run scripts/test as root");
     for host in &hosts {
         sh(
             &host.namespace,
             "iptables -P FORWARD DROP; echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter",
         );
     }
-    Some(hosts)
+    hosts
 }
 
 /// On each host, `.2` and `.3` are members, `.4` is a caller and `.5` is in another network.
@@ -62,13 +61,13 @@ fn topology(hosts: &[TestHost; 2]) -> Topology {
 }
 
 impl Cluster {
-    fn start() -> Option<Self> {
-        let hosts = hosts()?;
+    fn start() -> Self {
+        let hosts = hosts();
         let topology = topology(&hosts);
         let overlays: Vec<_> = hosts.iter().map(|host| host.start(&topology).unwrap()).collect();
         let containers =
             [0, 1].map(|h| [2, 3, 4, 5].map(|n| hosts[h].container(&overlays[h], n).unwrap()));
-        Some(Self { hosts, overlays, containers, topology })
+        Self { hosts, overlays, containers, topology }
     }
 
     /// Number 1 is the host itself.
@@ -139,7 +138,7 @@ fn is_closed(from: Endpoint<'_>, to: Endpoint<'_>) -> bool {
 
 #[test]
 fn only_members_and_callers_reach_members() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     for host in [0, 1] {
         connect(c.at(0, 2), c.at(host, 3));
         connect(c.at(0, 4), c.at(host, 3));
@@ -156,7 +155,7 @@ fn only_members_and_callers_reach_members() {
 
 #[test]
 fn a_container_has_only_the_address_that_it_is_bound_to() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     let open = connect(c.at(0, 2), c.at(0, 3));
     let other = c.at(0, 5).0;
     let neighbour = "ip neigh replace 10.80.1.3 dev eth0 lladdr 02:02:02:02:02:02";
@@ -174,8 +173,22 @@ fn a_container_has_only_the_address_that_it_is_bound_to() {
 }
 
 #[test]
+fn a_query_from_before_the_binding_needs_no_retry() {
+    let c = Cluster::start();
+    let (host, node) = c.at(0, 1);
+    let server = host.enter(|| UdpSocket::bind((node, 53))).unwrap();
+    let new = (&c.hosts[0].unbound_container(6).unwrap(), c.hosts[0].replica(6));
+    sh(new.0, "ip ntable change name arp_cache dev eth0 retrans 600000");
+    let client = socket(new);
+    assert!(is_dropped(&client, &server));
+    c.on(0, |overlay| overlay.attach(new.1, "02:00:00:00:01:06"));
+    server.set_read_timeout(Some(TIMEOUT)).unwrap();
+    server.recv(&mut [0; 10]).unwrap();
+}
+
+#[test]
 fn removing_a_caller_or_a_peer_ends_open_flows() {
-    let Some(mut c) = Cluster::start() else { return };
+    let mut c = Cluster::start();
     let [caller, member, server] = [c.at(0, 4), c.at(0, 2), c.at(1, 2)].map(socket);
     assert!(arrives(&caller, &server, 10, TIMEOUT) && arrives(&server, &caller, 10, TIMEOUT));
     c.topology.networks[0].callers.clear();
@@ -190,7 +203,7 @@ fn removing_a_caller_or_a_peer_ends_open_flows() {
 
 #[test]
 fn a_flushed_firewall_is_closed_until_it_is_repaired() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     let open = connect(c.at(0, 2), c.at(1, 2));
     let are_closed = || [0, 1].map(|host| is_closed(c.at(0, 5), c.at(host, 3)));
     assert_eq!(are_closed(), [true; 2]);
@@ -211,7 +224,7 @@ fn a_flushed_firewall_is_closed_until_it_is_repaired() {
 
 #[test]
 fn an_outdated_copy_of_the_rules_is_replaced() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     c.on(0, |overlay| {
         let mut networks = c.topology.networks.clone();
         networks[0].members.insert(c.at(0, 5).1);
@@ -225,7 +238,7 @@ fn an_outdated_copy_of_the_rules_is_replaced() {
 
 #[test]
 fn a_range_of_one_or_two_blocks_works() {
-    let Some(mut hosts) = hosts() else { return };
+    let mut hosts = hosts();
     let topology = Topology { peers: Vec::new(), ..topology(&hosts) };
     for (host, prefix) in hosts.iter_mut().zip([23, 24]) {
         host.config.range = Ipv4Net::new_assert(host.replica(0), prefix).trunc();
@@ -237,7 +250,7 @@ fn a_range_of_one_or_two_blocks_works() {
 
 #[test]
 fn lost_routes_and_devices_are_restored() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     let open = connect(c.at(0, 2), c.at(1, 2));
     for damage in [
         "ip route flush proto 74; ip rule del pref 75",
@@ -252,7 +265,7 @@ fn lost_routes_and_devices_are_restored() {
 
 #[test]
 fn a_connection_survives_rotation_restart_and_a_new_address() {
-    let Some(mut c) = Cluster::start() else { return };
+    let mut c = Cluster::start();
     let open = connect(c.at(0, 2), c.at(1, 2));
     c.hosts[1].config.key = PrivateKey::generate().unwrap();
     c.topology.peers[1].next_key = Some(c.hosts[1].peer().key);
@@ -280,7 +293,7 @@ fn a_connection_survives_rotation_restart_and_a_new_address() {
 
 #[test]
 fn the_mtu_follows_the_route_to_the_peer() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     for host in [0, 1] {
         sh(c.at(host, 1).0, "ip link set eth0 mtu 1280");
         c.on(host, Overlay::repair);
@@ -291,7 +304,7 @@ fn the_mtu_follows_the_route_to_the_peer() {
 
 #[test]
 fn a_check_finds_a_path_that_drops_large_packets() {
-    let Some(c) = Cluster::start() else { return };
+    let c = Cluster::start();
     connect(c.at(0, 2), c.at(1, 2));
     sh(c.at(1, 1).0, "ip link set eth0 mtu 1296");
     assert_eq!(c.check(), PathCheck::LargePacketsLost { largest: 1216, mtu: 1420 });
@@ -299,7 +312,7 @@ fn a_check_finds_a_path_that_drops_large_packets() {
 
 #[test]
 fn conflicts_are_reported_and_removal_leaves_nothing() {
-    let Some([host, absent]) = hosts() else { return };
+    let [host, absent] = hosts();
     let looping = Peer { endpoint: (host.replica(9), 7402).into(), ..peer(3).1 };
     let topology = Topology { peers: vec![absent.peer(), looping], networks: Vec::new() };
     sh(&host.namespace, "ip route add default dev eth0; ip route add 10.80.9.0/24 dev eth0");
@@ -322,9 +335,9 @@ fn conflicts_are_reported_and_removal_leaves_nothing() {
 
 #[test]
 fn wireguard_go_is_a_peer_within_its_block() {
-    let Some(hosts) = hosts() else { return };
+    let hosts = hosts();
     let [ours, theirs] = &hosts;
-    let Some(_process) = theirs.wireguard_go(&ours.peer()).unwrap() else { return };
+    let _process = theirs.wireguard_go(&ours.peer()).unwrap().expect("install wireguard-go");
     let mut topology = topology(&hosts);
     let foreign = Ipv4Addr::new(10, 80, 3, 2);
     topology.networks[0].members.extend([theirs.replica(1), foreign]);

@@ -146,6 +146,17 @@ fn git_repositories() {
 }
 
 #[test]
+fn netlink_replies() {
+    let message = |kind: u16, payload: &[u8]| {
+        let len = u32::try_from(16 + payload.len()).unwrap().to_ne_bytes();
+        [&len[..], &kind.to_ne_bytes(), &[0; 10], payload].concat()
+    };
+    let nested = [12, 0x8001, 6, 2, 7, 0].map(u16::to_ne_bytes).concat();
+    let dump = [message(16, &nested), message(3, &[0; 4])].concat();
+    feed(&[dump, message(2, &(-19_i32).to_ne_bytes())], readers::netlink::feed);
+}
+
+#[test]
 fn outputs_of_steps() {
     let inputs = ["a=1\n\nb = x=y<<z\r\n", "notes<<END\none\n\ntwo=2\nEND\nc<<=\n=\n"];
     feed(&inputs.map(Vec::from), readers::step_outputs::feed);

@@ -31,6 +31,8 @@ use crate::rpc::v1::networks_client::NetworksClient;
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which rules and routes that other programs have removed are restored.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval at which a range that collides with a route is checked again.
+const COLLISION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps this node on its cluster networks.
 #[derive(Clone)]
@@ -99,10 +101,25 @@ impl NetworkFollower {
 
     /// Runs until it is dropped.
     pub(crate) async fn run(self, servers: watch::Receiver<Vec<String>>) {
-        if !self.is_needed {
-            self.handle.wanted.notified().await;
+        let take_part = async {
+            if !self.is_needed {
+                self.handle.wanted.notified().await;
+            }
+            tokio::join!(self.maintain(), self.follow(servers));
+        };
+        tokio::join!(self.watch_range(), take_part);
+    }
+
+    async fn watch_range(&self) {
+        let mut ranges = self.handle.range.subscribe();
+        loop {
+            let range = *ranges.borrow_and_update();
+            let collides = self.on_node(move |node| node.check_range(range)).await.is_err();
+            tokio::select! {
+                _ = ranges.changed() => {}
+                () = tokio::time::sleep(COLLISION_INTERVAL), if collides => {}
+            }
         }
-        tokio::join!(self.maintain(), self.follow(servers));
     }
 
     /// For an agent that has stopped all its tasks.

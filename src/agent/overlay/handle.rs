@@ -8,6 +8,7 @@ use orch_overlay::Overlay;
 use tokio::sync::{Notify, watch};
 
 use crate::agent::runtime::RuntimeError;
+use crate::model::cluster_network::NetworkRange;
 use crate::model::cluster_network::topology::NodeTopology;
 use crate::model::name::AllocId;
 
@@ -28,6 +29,8 @@ pub(super) enum DataPath {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClusterNetwork {
     pub(super) path: watch::Sender<DataPath>,
+    /// From the last registration, so that a collision shows before the first replica.
+    pub(crate) range: watch::Sender<Option<NetworkRange>>,
     /// A replica needs them.
     pub(super) wanted: Arc<Notify>,
 }

@@ -119,6 +119,17 @@ impl NodeNetwork {
         self.is_installed || self.failed.is_some()
     }
 
+    /// Keeps members off a node without a data path while the range collides with a route.
+    pub(super) fn check_range(&self, range: Option<NetworkRange>) -> io::Result<()> {
+        if self.is_used() {
+            return Ok(());
+        }
+        let checked = range.map_or(Ok(()), |range| orch_overlay::check_range(range.net()));
+        let why = checked.as_ref().err().map(ToString::to_string);
+        set_support(&self.parts.spec, why.as_deref().map_or(Ok(self.parts.backend), Err));
+        checked
+    }
+
     /// Makes a revoked node that joins again announce a new key, also after a restart.
     pub(super) fn discard_keys(&mut self) -> io::Result<()> {
         self.is_revoked = true;
@@ -252,5 +263,35 @@ impl NodeNetwork {
             self.is_installed = false;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use orch_overlay::testbed::TestHost;
+
+    use super::*;
+    use crate::clock::SystemClock;
+    use crate::model::node::Node;
+
+    #[test]
+    fn a_collision_is_reported_without_a_replica_until_the_range_changes() {
+        let [host, _peer] = TestHost::pair(Backend::Userspace).expect("namespaces need root");
+        let dir = tempfile::tempdir().unwrap();
+        let spec = watch::Sender::new(NodeSpec::clone(&Node::example("n1")));
+        let node = NodeNetwork::load(NodeParts {
+            settings: NetworkSettings::default(),
+            backend: Backend::Userspace,
+            file: dir.path().join(saved::FILE),
+            clock: SystemClock::shared(),
+            spec: spec.clone(),
+            dns: None,
+            handle: ClusterNetwork::default(),
+            tunnel: watch::Sender::new(None),
+        });
+        host.namespace.enter(|| node.check_range("10.77.4.0/22".parse().ok())).unwrap_err();
+        assert!(spec.borrow().network_support().unwrap_err().contains("10.77.0.0/16 dev eth0"));
+        host.namespace.enter(|| node.check_range(Some(NetworkRange::default()))).unwrap();
+        assert_eq!(spec.borrow().network_support(), Ok("userspace"));
     }
 }

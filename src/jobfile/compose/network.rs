@@ -10,7 +10,6 @@ use super::service::{ComposeService, MapBuilder, is_empty};
 use super::{normalize_name, spread};
 use crate::keys as job_keys;
 use crate::limits::{NAME_CHARS_MAX, TASK_OPTION_ITEMS_MAX};
-use crate::options::is_host_name;
 use crate::reader::{Diagnostics, Item};
 use crate::tree::{Entry, Node, Value};
 
@@ -147,11 +146,6 @@ pub(super) fn write(
     if whole.name_of(name) != *name {
         also.insert((*name).to_owned());
     }
-    if whole.spread {
-        // The engine resolves it on its own networks.
-        let hostname = service.get("hostname").and_then(Node::as_str);
-        also.extend(hostname.filter(|name| is_host_name(name)).map(str::to_owned));
-    }
     let mut networks = MapBuilder::at(service.at);
     let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
     for Entry { key, at, value } in joined {
@@ -172,6 +166,11 @@ pub(super) fn write(
         let is_cluster = whole.spread && !network.has("external");
         if is_cluster {
             network.text("scope", at, "cluster");
+            // An alias alone would not do: some programs name their data after the host.
+            if let Some(item) = fields.get("hostname").filter(|_| job.has("hostname")) {
+                item.invalid(report, "is not possible with spread; use the network's aliases");
+                job.remove("hostname");
+            }
             let has_servers = |item: &Item<'_>| texts(item.node).iter().any(|one| !one.is_empty());
             if let Some(dns) = fields.get("dns").filter(has_servers) {
                 spread::refuse(

@@ -60,6 +60,10 @@ impl MapBuilder {
         }
     }
 
+    pub(super) fn remove(&mut self, key: &str) {
+        self.entries.retain(|entry| entry.key != key);
+    }
+
     pub(super) fn position(&self) -> Position {
         self.at
     }

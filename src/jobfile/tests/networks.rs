@@ -113,6 +113,8 @@ fn a_cluster_network_has_its_own_keys_and_one_task() {
     ] {
         assert!(problem(&format!("networks: {{ n: {{ {keys} }} }}")).contains(said), "{keys}");
     }
+    let named = problem("hostname: x\nnetworks: { n: { scope: cluster } }");
+    assert!(named.contains("hostname: is not possible with scope: cluster"), "{named}");
     let task = "{ image: b, networks: { n: { scope: cluster } } }";
     let two = problems(&format!("job: a\ntasks: {{ x: {task}, z: {task} }}"), Format::Yaml);
     assert!(two.join("\n").contains("use network_mode: task:x"), "{two:?}");

@@ -136,3 +136,9 @@ fn a_member_shows_its_address_and_only_published_ports() {
     let derived = AppDocument::of_job("/db", DefinitionKind::App, &spec, 1, &|_| None);
     assert_eq!(networks(&accept(&derived, true).unwrap().spec), networks(&spec));
 }
+
+#[test]
+fn underscores_of_a_vip_become_hyphens() {
+    let job = accept(&app(&named("n"), &[vip("/_my_db.eu:5432")]), true).unwrap();
+    assert_eq!(networks(&job.spec)["n"]["aliases"][0], "my-db.eu.marathon.l4lb.thisdcos.directory");
+}

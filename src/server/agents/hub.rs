@@ -402,11 +402,14 @@ impl AgentHub {
         self.end_stream(&node, Status::aborted("replaced by a newer connection of the same agent"));
         self.next_stream_id += 1;
         let id = self.next_stream_id;
+        let (networks, range) = (view.state.networks(), self.config.network_range);
+        let is_in_effect = networks.hosts().is_empty() || networks.range() == range;
         let welcome = v1::Welcome {
             cluster_id: view.state.cluster_id(),
             term,
             heartbeat_millis: u32::try_from(self.config.heartbeat.0).unwrap_or(u32::MAX),
             servers: self.consensus.server_addrs(),
+            network_range: if is_in_effect { range.to_string() } else { String::new() },
         };
         let peer = AgentPeer { last_heartbeat: attach.last_heartbeat.clone(), connected: true };
         let agent_stream = AgentStream {

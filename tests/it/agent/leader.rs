@@ -283,7 +283,7 @@ impl Agents for Service {
                 cluster_id: CLUSTER,
                 term: inner.term,
                 heartbeat_millis: 200,
-                servers: Vec::new(),
+                ..Welcome::default()
             };
             line.try_send(message(to_agent::Message::Welcome(welcome))).unwrap();
             line.try_send(message(to_agent::Message::Sync(inner.sync.clone()))).unwrap();

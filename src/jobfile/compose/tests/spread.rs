@@ -6,7 +6,7 @@ const SPREAD: &str = "x-orch: { spread: true }\n";
 
 #[test]
 fn the_flag_and_the_extension_make_cluster_networks() {
-    let text = with_keys("hostname: first, networks: { default: { aliases: [sql] } }")
+    let text = with_keys("networks: { default: { aliases: [sql] } }")
         + "networks: { default: { driver: overlay, name: n, driver_opts: { encrypted: 'true' } } }";
     let suggests = |found: &Application| found.notes.iter().any(|note| note.contains("--spread"));
     let plain = good(&text);
@@ -25,7 +25,7 @@ fn the_flag_and_the_extension_make_cluster_networks() {
     );
     let (name, network) = found.jobs[0].tasks[0].cluster_networks().next().unwrap();
     assert_eq!(name.as_str(), "default");
-    assert_eq!(network.aliases, ["first", "sql"]);
+    assert_eq!(network.aliases, ["sql"]);
     assert!(problems(&format!("x-orch: {{ spread: maybe }}\n{text}"))[0].contains("x-orch.spread"));
 }
 
@@ -56,6 +56,7 @@ fn only_data_and_external_networks_keep_services_together() {
 #[test]
 fn what_a_cluster_network_lacks_is_refused() {
     for (keys, network, field) in [
+        ("hostname: first", "", "services.a.hostname"),
         ("dns: 192.0.2.1", "internal: false", "services.a.dns"),
         ("networks: { default: { ipv4_address: 10.5.0.2 } }", "", "ipv4_address"),
         ("init: true", "internal: true", "networks.default.internal"),
