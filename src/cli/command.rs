@@ -21,7 +21,7 @@ use crate::cluster::{
     start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
-use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, stop};
+use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, source, stop};
 use crate::migration::{migrate, zk};
 use crate::observe::{
     alert, cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status,
@@ -119,6 +119,7 @@ pub(super) const OTHERS: &[&str] = &[
     "network",
     "pool",
     "rebalance",
+    "source",
     "version",
     "whoami",
 ];
@@ -149,6 +150,8 @@ enum Command {
     Scale(scale::ScaleArgs),
     /// Manage deployments: list, promote, pause, resume, abort
     Deploy(deploy::DeployArgs),
+    /// Run what a Git repository describes: put, diff, sync, roll back
+    Source(source::SourceArgs),
     /// Return a job to an earlier version
     Rollback(rollback::RollbackArgs),
     /// Recommend reservations from past use, and forecast capacity
@@ -353,6 +356,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Advise(args) => advise::run(args, &context).await,
         Command::Scale(args) => scale::run(args, &context).await,
         Command::Deploy(args) => deploy::run(args, &context).await,
+        Command::Source(args) => source::run(args, &context).await,
         Command::Rollback(args) => rollback::rollback(args, &context).await,
         Command::Restart(args) => rollback::restart(args, &context).await,
         Command::Runs(args) => runs::run(args, &context).await,
@@ -575,6 +579,8 @@ mod tests {
             "orch proxy status",
             "orch certificate add fullchain.pem privkey.pem",
             "orch certificate rm *.example.org",
+            "orch source put shop --git URL --ref main --path envs/prod -p shop --every 1m --prune",
+            "orch source suspend shop --for 30m",
             "orch ca ls",
             "orch ca rotate --keep 24h",
             "orch node revoke n1",
@@ -607,6 +613,7 @@ mod tests {
             "orch runs pause",
             "orch runs pause release --all",
             "orch runs release --active start release",
+            "orch source put shop --git URL --soak 30m",
             "orch deploy promote",
             "orch cp web.0:/x",
             "orch port-forward web.0",

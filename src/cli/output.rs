@@ -76,6 +76,9 @@ fn tone(word: &str) -> Tone {
         | "draining" | "learner" | "paused" | "moving" | "probation" | "suspect" | "queued"
         | "retrying" | "inactive" | "deleting" => Tone::Busy,
         "failed" | "lost" | "unhealthy" | "no" | "fails" | "firing" | "err" => Tone::Bad,
+        "synced" | "applied" => Tone::Good,
+        "syncing" | "progressing" | "out_of_sync" | "drifted" | "held" | "suspended" => Tone::Busy,
+        "unreachable" | "reverted" | "blocked" => Tone::Bad,
         _ => Tone::Plain,
     }
 }

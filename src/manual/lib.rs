@@ -49,6 +49,7 @@ pub const PAGES: &[Page] = pages![
     "fetch"
     "compose"
     "deployments"
+    "sources"
     "source-files"
     "images"
     "workflows"

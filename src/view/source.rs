@@ -270,6 +270,9 @@ pub struct SourceDiffRow {
 pub struct JobSource {
     /// Its name in the job's project.
     pub name: String,
+    /// The commit that has last changed the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<CommitRow>,
     /// Whether it undoes a change by hand now.
     pub undoes_changes: bool,
     /// What happens to a change by hand.

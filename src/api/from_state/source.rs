@@ -174,5 +174,7 @@ pub(super) fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSo
         "whose next sync undoes changes by hand".to_owned()
     };
     let warning = format!("job {job} belongs to source {}, {effect}", id.name);
-    Some(JobSource { name: id.name.to_string(), undoes_changes, warning })
+    let written = state.job(job).and_then(|job| job.version(item.version));
+    let commit = written.and_then(|version| version.commit.as_deref()).map(Into::into);
+    Some(JobSource { name: id.name.to_string(), commit, undoes_changes, warning })
 }

@@ -10,5 +10,6 @@ pub(crate) mod rollback;
 pub(crate) mod run;
 pub(crate) mod runs;
 pub(crate) mod scale;
+pub(crate) mod source;
 pub(crate) mod stop;
 pub(crate) mod verdict;

@@ -4,6 +4,7 @@ use clap::Args;
 use reqwest::Method;
 
 use super::progress::{self, WaitTarget};
+use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
@@ -62,6 +63,7 @@ struct WaitFlags {
 
 pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
     let id = args.job.id(&args.project)?;
+    ManualChange::Update.warn_of_sources(vec![id.clone()], context).await;
     let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "rollback"])
         .query(&ProjectWrite { project: Some(id.project.to_string()) })
         .json(&RollbackRequest { version: args.to })?

@@ -11,6 +11,7 @@ use super::compose::{
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
 use super::runs::{self, NameValue};
+use super::source::warnings::ManualChange;
 use super::verdict::JobVerdict;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -130,6 +131,8 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
             })?;
         }
     }
+    let ids = files.iter().flat_map(|file| &file.jobs).map(|job| job.id());
+    ManualChange::Update.warn_of_sources(ids.collect(), context).await;
     if let Some(application) = &application {
         let (project, timeout, is_conditional) =
             (&args.project, args.timeout, args.if_version.is_some());

@@ -6,6 +6,7 @@ use clap::Args;
 use reqwest::Method;
 
 use super::progress::{self, WaitTarget};
+use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -63,6 +64,8 @@ pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
     if args.duration.is_some() && args.targets.iter().any(|target| target.replicas.is_none()) {
         return Err(Failure::usage("--for has no effect on JOB=auto; remove it"));
     }
+    let ids = args.targets.iter().filter_map(|target| target.job.id(&args.project).ok());
+    ManualChange::Scale.warn_of_sources(ids.collect(), context).await;
     let mut lines = Vec::new();
     let mut changed = Vec::new();
     let mut goals = Vec::new();

@@ -9,6 +9,7 @@ use reqwest::Method;
 
 use super::compose::ComposeFlags;
 use super::job_file::{JobFiles, read_all};
+use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -73,6 +74,7 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
             return Ok(Exit::DONE);
         }
     }
+    ManualChange::Stop.warn_of_sources(asked.clone(), context).await;
     for id in dependents_first(asked, context).await {
         let query = StopJob { project: Some(id.project.to_string()), purge: args.purge };
         let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()])

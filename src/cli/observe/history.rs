@@ -7,6 +7,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
 use crate::jobs::plan::change_line;
+use crate::jobs::source::show::commit_line;
 use crate::output::Output;
 use crate::output::format::{age, printable};
 use crate::target::{JobRef, ProjectFlag};
@@ -51,6 +52,7 @@ fn describe(version: &JobVersionRow, output: &Output) -> String {
         version.change,
         age(output.now, version.at)
     );
+    text.extend(version.commit.iter().map(|commit| format!("  {}\n", commit_line(commit))));
     if let Some(deployment) = &version.deployment {
         let why = match deployment.reason.as_str() {
             "" => String::new(),
@@ -89,6 +91,9 @@ mod tests {
             }
             describe(&serde_json::from_value(row).unwrap(), &output)
         };
+        let commit = json!({"id": "0123456789", "author": "Ada <a@b>", "subject": "Use a:2"});
+        let text = version(json!({ "commit": commit }));
+        assert!(text.contains("\n  commit 01234567 by Ada <a@b>: Use a:2\n"), "{text}");
         assert_eq!(
             version(json!({"deployment": {"id": "d3", "status": "failed", "reason": "no image"}})),
             "version 3, updated 1m ago\n  deployment d3 failed: no image\n  ~ image: a:1 -> a:2\n"

@@ -9,7 +9,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::jobs::deploy;
-use crate::jobs::runs;
+use crate::jobs::{runs, source};
 use crate::model::image::short;
 use crate::model::name::JobId;
 use crate::model::reason::legacy;
@@ -88,7 +88,8 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
     if output.is_text() {
         // Servers of older releases don't have the route.
         let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
-        let text = marathon_warnings(&status, output)
+        let text = source::show::overview(args.project.name(), context).await
+            + &marathon_warnings(&status, output)
             + &exceptions(args, context).await
             + &crate::cluster::certificate::warnings(context).await
             + &notifications::warnings(context).await
@@ -200,6 +201,11 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         age(output.now, row.created_at),
         age(output.now, row.changed_at)
     ));
+    if let Some(owner) = &status.source {
+        text.push_str(&format!("source: {}", owner.name));
+        text.extend(owner.commit.iter().map(|one| format!(", {}", source::show::commit_line(one))));
+        text.push('\n');
+    }
     for exposed in &status.exposed {
         text.push_str(&format!("exposed: {} as {}\n", exposed.port, exposed.places.join(", ")));
         if !exposed.rules.is_empty() {

@@ -77,6 +77,14 @@ const MENU = {
       view: lazy(() => import('./pages/Runs.svelte')),
     },
     {
+      title: 'Sources',
+      icon: 'sources',
+      path: '/ui/sources',
+      needs: ['read:job'],
+      scoped: true,
+      view: lazy(() => import('./pages/Sources.svelte')),
+    },
+    {
       title: 'Projects',
       icon: 'projects',
       path: '/ui/projects',
@@ -188,6 +196,7 @@ const OTHERS = [
     needs: ['read:project'],
     view: lazy(() => import('./pages/Project.svelte')),
   },
+  { path: '/ui/sources/:project/:name', view: lazy(() => import('./pages/Source.svelte')) },
   { path: '/ui/nodes/:name', view: lazy(() => import('./pages/Node.svelte')) },
   {
     path: '/ui/terminal/:id',

@@ -8,8 +8,9 @@ import { chromium } from 'playwright-core';
 import { alerts } from './alerts.mjs';
 import { incident } from './incident.mjs';
 import { scenarios as others } from './scenarios.mjs';
+import { sources } from './sources.mjs';
 
-const scenarios = { ...others, alerts, incident };
+const scenarios = { ...others, alerts, incident, sources };
 const name = process.argv[2] ?? '';
 const scenario = scenarios[name];
 if (!scenario) throw new Error(`no scenario ${name}; there are ${Object.keys(scenarios)}`);

@@ -108,7 +108,7 @@ async function every_page(page) {
   const jobs = ['', '/logs', '/usage', '/versions', '/file', '/events'];
   const pages = ['/', '/ui/jobs', '/ui/map', '/ui/map?show=table', '/ui/nodes', '/ui/nodes/n1'];
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
-  pages.push('/ui/projects', '/ui/projects/default?project=default');
+  pages.push('/ui/projects', '/ui/sources', '/ui/projects/default?project=default');
   pages.push('/ui/logs', '/ui/metrics', '/ui/alerts', '/ui/advice', '/ui/projects?days=7');
   pages.push('/ui/servers', '/ui/networks', '/ui/proxies', '/ui/runs', '/ui/jobs/default/release');
   pages.push(

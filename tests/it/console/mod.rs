@@ -1,5 +1,5 @@
 //! The console in a browser, with a cluster behind it. What people do there is in
-//! `src/console/tests/scenarios.mjs`, `incident.mjs` and `alerts.mjs`.
+//! `src/console/tests/scenarios.mjs` and the files beside it.
 
 mod browser;
 mod types;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use self::browser::{drive, drive_also_to};
+use crate::support::git_server::GitServer;
 use crate::support::provider::Provider;
 use crate::support::zookeeper::{Options, ZooKeeper};
 use crate::support::{Cluster, LONG, wait_until};
@@ -138,6 +139,25 @@ fn an_incident_is_traced_to_its_cause() {
     }
     cluster.orch(&["stop", "front", "--purge", "--wait"]).ok();
     drive(&cluster, "incident", &[]);
+}
+
+#[test]
+fn a_source_is_compared_synced_and_rolled_back() {
+    let (cluster, git) = (Cluster::single("process"), GitServer::start());
+    let web = "job: web\nreplicas: 1\ncommand: [sleep, '1000']\nstop_grace: 1s\n";
+    let broken = "job: api\ncommand: [sleep, '1000']\nreplicsa: 1\n";
+    let first = git.commit("Add web", &[("prod/web.yaml", web), ("broken/api.yaml", broken)]);
+    cluster.orch(&["project", "create", "shop"]).ok();
+    for (name, flag) in [("prod", "--manual"), ("broken", "--detach")] {
+        let url = git.url.as_str();
+        cluster
+            .orch(&["source", "put", name, "--git", url, "--path", name, "-p", "shop", flag])
+            .ok();
+    }
+    cluster.orch(&["source", "sync", "shop/prod"]).ok();
+    let scaled = web.replace("replicas: 1", "replicas: 2");
+    let second = git.commit("Scale web", &[("prod/web.yaml", scaled.as_str())]);
+    drive(&cluster, "sources", &[("FIRST", first.as_str()), ("SECOND", second.as_str())]);
 }
 
 #[test]

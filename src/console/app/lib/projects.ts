@@ -2,9 +2,9 @@
 import type { Schemas } from './api';
 import { bytes, cores, round } from './words';
 
-/** The project that a path names: that of a project's page, a job or a run. */
+/** The project that a path names: that of a project's page, a job, a run or a source. */
 export function projectOf(path: string): string | undefined {
-  return /^\/ui\/(?:projects|jobs|runs)\/([^/]+)/.exec(path)?.[1];
+  return /^\/ui\/(?:projects|jobs|runs|sources)\/([^/]+)/.exec(path)?.[1];
 }
 
 /**

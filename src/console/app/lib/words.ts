@@ -101,6 +101,14 @@ export function runPath(of: { project: string; id: string }, tab = ''): string {
   return `/ui/runs/${names}${tab && `/${tab}`}`;
 }
 
+export function sourcePath(of: { project: string; name: string }): string {
+  return `/ui/sources/${[of.project, of.name].map(encodeURIComponent).join('/')}`;
+}
+
+export function shortCommit(id: string): string {
+  return id.slice(0, 8);
+}
+
 export function projectPath(name: string): string {
   return `/ui/projects/${encodeURIComponent(name)}`;
 }

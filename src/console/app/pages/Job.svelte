@@ -7,7 +7,7 @@
   import { controlAll, inputs, start } from '../lib/runs';
   import { range } from '../lib/range.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, count, jobName, jobPath, localTimes } from '../lib/words';
+  import { age, count, jobName, jobPath, localTimes, sourcePath } from '../lib/words';
   import Command from '../parts/Command.svelte';
   import Deployment from '../parts/Deployment.svelte';
   import EventSearch from '../parts/EventSearch.svelte';
@@ -120,6 +120,12 @@
         {#if status.restarts}· {count(status.restarts, 'restart')}{/if}
         {#if status.oom_kills}· {count(status.oom_kills, 'kill')} for memory{/if}
       </p>
+      {#if status.source}
+        <p class="quiet">
+          <a href={sourcePath({ project, name: status.source.name })}>From Git</a>:
+          {status.source.warning}
+        </p>
+      {/if}
       {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
         <p>
           <span class="quiet">Port {port} is exposed at</span> <code>{places.join(', ')}</code>

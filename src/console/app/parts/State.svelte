@@ -3,14 +3,17 @@
   const SIGNS: Record<string, [string, string]> = {
     good: [
       '✓',
-      'running complete successful succeeded ready healthy leader follower voter following finished active resolved',
+      'running complete successful succeeded ready healthy leader follower voter following finished active resolved synced applied',
     ],
     busy: [
       '◔',
-      'starting updating stopping draining probation catching_up copying cut_over deleting',
+      'starting updating stopping draining probation catching_up copying cut_over deleting syncing progressing',
     ],
-    warn: ['▲', 'pending degraded unstable paused suspect retrying notice learner rolled_back'],
-    bad: ['✕', 'failed failing lost unhealthy unreachable aborted firing'],
+    warn: [
+      '▲',
+      'pending degraded unstable paused suspect retrying notice learner rolled_back out_of_sync drifted held suspended orphaned',
+    ],
+    bad: ['✕', 'failed failing lost unhealthy unreachable aborted firing reverted blocked'],
     quiet: ['■', 'stopped superseded left cancelled waiting inactive completed'],
   };
   const KNOWN = new Map(

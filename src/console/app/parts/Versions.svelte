@@ -7,6 +7,7 @@
   import { choose, place } from '../lib/place.svelte';
   import { session } from '../lib/session.svelte';
   import { age } from '../lib/words';
+  import Commit from './Commit.svelte';
   import State from './State.svelte';
 
   let { project, job, version }: { project: string; job: string; version: number } = $props();
@@ -61,6 +62,7 @@
           </a>
           <span>{row.change} <span class="quiet">{age(now.ms, row.at)} ago</span></span>
           {#if row.deployment}<State word={row.deployment.status} />{/if}
+          {#if row.commit}<Commit commit={row.commit} />{/if}
           <span class="quiet fields">
             {row.changes
               .slice(0, 4)

@@ -1,0 +1,239 @@
+//! `orch source ls`, `status` and `diff`, and the sources in `orch status`.
+
+use super::read;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::jobs::plan::change_line;
+use crate::model::source::{SourceId, short_commit};
+use crate::output::format::{age, age_or_dash, job_name, or_dash, printable};
+use crate::output::{Cell, Output, warn};
+use crate::view::Page;
+use crate::view::query::ProjectRead;
+use crate::view::source::{
+    CommitRow, SourceDiff, SourceItemRow, SourceProblem, SourceRow, SourceStatus, SyncRow,
+};
+
+const HEADERS: &[&str] =
+    &["SOURCE", "REF", "COMMIT", "STATE", "HEALTH", "JOBS", "SYNCED", "MESSAGE"];
+/// Rows of what a source owns, without `-o wide`.
+const ITEMS_SHOWN: usize = 30;
+
+pub(super) async fn rows(
+    project: Option<String>,
+    context: &Context,
+) -> Result<Vec<SourceRow>, Failure> {
+    let query = ProjectRead { project, consistency: context.consistency };
+    let page: Page<SourceRow> =
+        context.client.json(ApiCall::get(["sources"]).query(&query)).await?;
+    Ok(page.items)
+}
+
+fn cells(row: &SourceRow, output: &Output) -> Vec<Cell> {
+    vec![
+        job_name(&row.project, &row.name).into(),
+        row.r#ref.clone().into(),
+        row.commit.as_ref().map_or("-", |commit| short_commit(&commit.id)).into(),
+        Cell::state(&row.state),
+        Cell::state(&row.health),
+        Cell::number(row.jobs),
+        age_or_dash(output.now, row.synced_at).into(),
+        row.message.clone().into(),
+    ]
+}
+
+pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(), Failure> {
+    let (rows, output) = (rows(project, context).await?, &context.output);
+    let nothing = "no sources; add one with: orch source put NAME --git URL";
+    output.rows(&rows, HEADERS, nothing, |row| cells(row, output))
+}
+
+/// The table below the jobs of `orch status`.
+pub(crate) async fn overview(project: Option<String>, context: &Context) -> String {
+    // Servers of older releases don't have the route.
+    let rows = rows(project, context).await.unwrap_or_default();
+    section(HEADERS, rows.iter().map(|row| cells(row, &context.output)).collect(), &context.output)
+}
+
+/// A table after a blank line; nothing without rows.
+fn section(headers: &[&str], rows: Vec<Vec<Cell>>, output: &Output) -> String {
+    if rows.is_empty() { String::new() } else { format!("\n{}\n", output.table(headers, rows)) }
+}
+
+pub(super) fn summary(row: &SourceRow) -> String {
+    let SourceRow { project, name, state, message, .. } = row;
+    printable(&if message.starts_with(state.as_str()) {
+        format!("source {project}/{name} {message}")
+    } else {
+        format!("source {project}/{name} {state}: {message}")
+    })
+}
+
+pub(crate) fn commit_line(commit: &CommitRow) -> String {
+    let mut text = format!("commit {}", short_commit(&commit.id));
+    if !commit.author.is_empty() {
+        text.push_str(&format!(" by {}", commit.author));
+        text.extend(commit.signer.iter().map(|signer| format!(", signed by {signer}")));
+        text.push_str(&format!(": {}", commit.subject));
+    }
+    printable(&text)
+}
+
+fn problem_line(problem: &SourceProblem) -> String {
+    format!("  {}\n", printable(&problem.text))
+}
+
+pub(super) fn refusal(id: &SourceId, commit: &str, problems: &[SourceProblem]) -> Failure {
+    Failure::failed(format!("source {id} can't apply commit {}", short_commit(commit)))
+        .details(problems.iter().map(problem_line).collect::<String>())
+}
+
+pub(super) async fn status(id: &SourceId, context: &Context) -> Result<(), Failure> {
+    let status: SourceStatus = context.client.json(read(id, None, context)).await?;
+    context.output.value(&status, || describe(&status, &context.output))
+}
+
+fn settings(status: &SourceStatus) -> String {
+    let put = &status.settings;
+    let values = [
+        ("ref", &put.r#ref),
+        ("path", &put.path),
+        ("every", &put.every),
+        ("after", &put.after),
+        ("soak", &put.soak),
+        ("credentials", &put.credentials),
+        ("notify", &put.notify),
+    ];
+    let switches = [
+        (", prune", put.prune),
+        (", manual", put.manual),
+        (", signed commits only", put.signed_by.is_some()),
+        (", own CA", put.ca.is_some()),
+        (", webhook", status.hook),
+    ];
+    let mut text = put.git.clone();
+    for (name, value) in values {
+        let value = value.as_ref().filter(|value| !value.is_empty());
+        text.extend(value.map(|value| format!(", {name} {value}")));
+    }
+    text.extend(switches.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)));
+    printable(&text)
+}
+
+fn describe(status: &SourceStatus, output: &Output) -> String {
+    let row = &status.row;
+    let mut text = summary(row) + "\n";
+    let others = status.problems.iter().filter(|problem| !row.message.contains(&problem.text));
+    text.extend(others.map(problem_line));
+    text.push_str(&format!("git: {}\n", settings(status)));
+    let (roles, put_by) = (or_dash(status.roles.join(", ")), printable(&status.put_by));
+    text.push_str(&format!("roles: {roles}, within the permissions of {put_by}\n"));
+    if let Some(commit) = &row.commit {
+        let since = status.healthy_since.filter(|_| row.health == "healthy");
+        let since = since.map(|at| format!(" for {}", age(output.now, at))).unwrap_or_default();
+        let health = output.state(&row.health);
+        text.push_str(&format!("applied: {}\njobs: {health}{since}\n", commit_line(commit)));
+    }
+    if let Some(error) = &status.notify_error {
+        text.push_str(&format!("warning: a result was not delivered: {}\n", printable(error)));
+    }
+    let warnings = status.history.iter().take(1).flat_map(|sync| &sync.warnings);
+    text.extend(warnings.map(|warning| format!("warning: {}\n", printable(warning))));
+
+    let (fine, notable): (Vec<&SourceItemRow>, Vec<&SourceItemRow>) =
+        status.items.iter().partition(|item| {
+            item.state == "synced" && item.health.as_deref().is_none_or(|word| word == "healthy")
+        });
+    let shown = if output.is_wide() { usize::MAX } else { ITEMS_SHOWN };
+    let items = notable.into_iter().chain(fine).take(shown).map(|item| item_cells(item, output));
+    let headers = ["KIND", "NAME", "STATE", "HEALTH", "CHANGED BY"];
+    text.push_str(&section(&headers, items.collect(), output));
+    if status.items.len() > shown {
+        text.push_str(&format!("and {} more; -o wide shows all\n", status.items.len() - shown));
+    }
+    let syncs = status.history.iter().map(|sync| sync_cells(sync, output));
+    let headers = ["SYNC", "AGE", "COMMIT", "AUTHOR", "CAUSE", "STATE", "RESULT"];
+    text + &section(&headers, syncs.collect(), output)
+}
+
+fn item_cells(item: &SourceItemRow, output: &Output) -> Vec<Cell> {
+    let change = item.changed_by.as_ref().zip(item.changed_at);
+    let change = change.map(|(by, at)| format!("{by}, {} ago", age(output.now, at)));
+    vec![
+        item.kind.clone().into(),
+        item.name.clone().into(),
+        Cell::state(&item.state),
+        Cell::state(item.health.as_deref().unwrap_or("-")),
+        or_dash(change.unwrap_or_default()).into(),
+    ]
+}
+
+fn sync_cells(sync: &SyncRow, output: &Output) -> Vec<Cell> {
+    let by = sync.by.as_ref().map(|by| format!(" by {by}")).unwrap_or_default();
+    let result = match (sync.problems.first(), sync.changes.first()) {
+        (Some(problem), _) => problem.text.clone(),
+        (None, Some(first)) if sync.changed > 1 => {
+            format!("{first}, and {} more", sync.changed - 1)
+        }
+        (None, Some(only)) => only.clone(),
+        (None, None) => "no changes".to_owned(),
+    };
+    vec![
+        Cell::number(sync.number),
+        age(output.now, sync.at).into(),
+        short_commit(&sync.commit.id).into(),
+        or_dash(sync.commit.author.split(" <").next().unwrap_or_default()).into(),
+        format!("{}{by}", sync.cause).into(),
+        Cell::state(&sync.state),
+        result.into(),
+    ]
+}
+
+pub(super) async fn diff(id: &SourceId, context: &Context) -> Result<(), Failure> {
+    // The server bounds the time of its fetch.
+    let call = read(id, Some("diff"), context).without_timeout();
+    let diff: SourceDiff = context.client.json(call).await?;
+    context.output.value(&diff, || describe_diff(&diff))?;
+    diff.warnings.iter().for_each(|warning| warn(warning));
+    if diff.blocked {
+        let sync = id.command("sync");
+        warn(&format!("more than a third would be pruned; confirm with: {sync} --prune"));
+    }
+    if diff.problems.is_empty() {
+        Ok(())
+    } else {
+        Err(refusal(id, &diff.commit.id, &diff.problems))
+    }
+}
+
+fn describe_diff(diff: &SourceDiff) -> String {
+    let mut lines = vec![commit_line(&diff.commit)];
+    for item in &diff.items {
+        let mut line = format!("{} {} {}", item.action, item.kind, item.name);
+        if !item.file.is_empty() {
+            line.push_str(&format!(" ({})", item.file));
+        }
+        line.extend(item.changed_by.iter().map(|by| format!(", changed by {by}")));
+        lines.push(printable(&line));
+        lines.extend(item.changes.iter().map(|change| format!("  {}", change_line(change))));
+    }
+    if diff.items.is_empty() && diff.problems.is_empty() {
+        lines.push("no changes".to_owned());
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drift_is_shown_among_many_jobs() {
+        let item = |state: &str| SourceItemRow { state: state.into(), ..SourceItemRow::default() };
+        let mut items = vec![item("synced"); ITEMS_SHOWN];
+        items.push(item("drifted"));
+        let status = SourceStatus { items, ..SourceStatus::default() };
+        let text = describe(&status, &Context::for_tests().output);
+        assert!(text.contains("drifted") && text.contains("and 1 more"), "{text}");
+    }
+}

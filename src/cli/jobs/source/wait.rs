@@ -1,0 +1,189 @@
+//! Waits for the result of a sync.
+
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::Method;
+
+use super::request;
+use super::show::{commit_line, refusal, summary};
+use crate::context::Context;
+use crate::env::retry::Backoff;
+use crate::failure::{Exit, Failure};
+use crate::model::source::SourceId;
+use crate::model::time::Millis;
+use crate::output::format::printable;
+use crate::output::{note, warn};
+use crate::view::source::{SourceRow, SourceStatus, SyncRow};
+
+#[derive(Debug, Args)]
+pub(super) struct SyncWaitFlags {
+    /// Don't wait until the commit is applied
+    #[arg(long, short)]
+    detach: bool,
+    /// Stop waiting after this time, for example 5m; the sync continues
+    #[arg(long, value_name = "DURATION", conflicts_with = "detach")]
+    timeout: Option<Millis>,
+}
+
+/// What a command waits for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum SyncWait {
+    /// The effect of settings that were put after this sync.
+    Settings { last_sync: u64 },
+    /// The end of a requested sync or rollback.
+    Request,
+}
+
+impl SyncWait {
+    fn has_ended(self, row: &SourceRow) -> bool {
+        match self {
+            Self::Settings { .. } => !matches!(row.state.as_str(), "pending" | "syncing"),
+            Self::Request => !row.requested,
+        }
+    }
+
+    /// The sync that the command has caused.
+    fn sync(self, status: &SourceStatus) -> Option<&SyncRow> {
+        status.history.iter().find(|sync| match self {
+            Self::Settings { last_sync } => sync.number > last_sync,
+            Self::Request => sync.by.is_some() && status.row.declined.is_none(),
+        })
+    }
+
+    fn result(self, id: &SourceId, status: &SourceStatus) -> Result<(), Failure> {
+        let row = &status.row;
+        let failed = |why: &str| Err(Failure::failed(printable(why)).hint(id.command("status")));
+        // A suspension hides the result of a request in the state of the source.
+        let (state, commit, problems) = match (self, self.sync(status)) {
+            (Self::Settings { .. }, _) => {
+                (&row.state, row.target.as_deref().unwrap_or_default(), &status.problems)
+            }
+            (Self::Request, Some(sync)) => (&sync.state, sync.commit.id.as_str(), &sync.problems),
+            (Self::Request, None) => {
+                let why = row.declined.as_deref().unwrap_or("the result of the sync is unknown");
+                return failed(why);
+            }
+        };
+        match state.as_str() {
+            "failed" => Err(refusal(id, commit, problems)),
+            "blocked" => Err(Failure::failed(format!(
+                "source {id} is blocked: more than a third would be pruned; the rest is applied"
+            ))
+            .hint(format!(
+                "{}, then {} --prune",
+                id.command("diff"),
+                id.command("sync")
+            ))),
+            "unreachable" | "reverted" => failed(&summary(row)),
+            "running" | "superseded" => failed(&format!("the sync of source {id} was superseded")),
+            _ => Ok(()),
+        }
+    }
+
+    async fn poll(self, id: &SourceId, context: &Context) -> Result<SourceStatus, Failure> {
+        let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+        let mut shown = String::new();
+        loop {
+            backoff.wait().await;
+            let status: SourceStatus = context.client.json(request(Method::GET, id, None)).await?;
+            if self.has_ended(&status.row) {
+                return Ok(status);
+            }
+            if context.output.is_text() && shown != status.row.message {
+                note(&summary(&status.row));
+                shown = status.row.message;
+            }
+        }
+    }
+}
+
+impl SyncWaitFlags {
+    /// Prints the result of the write whose reply is `row`.
+    pub(super) async fn follow(
+        &self,
+        id: &SourceId,
+        row: SourceRow,
+        wait: SyncWait,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        if self.detach {
+            return context.output.value(&row, || summary(&row));
+        }
+        let limit = self.timeout.map_or(Duration::MAX, |limit| limit.as_duration());
+        let status = tokio::select! {
+            status = wait.poll(id, context) => status?,
+            () = tokio::time::sleep(limit) => {
+                let why = format!("timed out waiting for source {id}; the sync continues");
+                return Err(Failure::failed(why).hint(id.command("status")));
+            }
+            _ = tokio::signal::ctrl_c() => {
+                return Err(Failure::new(Exit::INTERRUPTED, "interrupted; the sync continues"));
+            }
+        };
+        let (sync, result) = (wait.sync(&status), wait.result(id, &status));
+        sync.iter().flat_map(|sync| &sync.warnings).for_each(|warning| warn(warning));
+        if result.is_err() && context.output.is_text() {
+            return result;
+        }
+        let text = || sync.map(changes).unwrap_or_default() + &summary(&status.row);
+        let printed = context.output.value(&status, text);
+        result.and(printed)
+    }
+}
+
+fn changes(sync: &SyncRow) -> String {
+    let mut text = format!("{} {}\n", sync.state, commit_line(&sync.commit));
+    text.extend(sync.changes.iter().map(|change| format!("  {}\n", printable(change))));
+    match (sync.changed as usize).saturating_sub(sync.changes.len()) {
+        0 if sync.changes.is_empty() => text + "  no changes\n",
+        0 => text,
+        more => format!("{text}  and {more} more\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::source::SourceProblem;
+
+    fn result(wait: SyncWait, status: &SourceStatus) -> Result<(), Failure> {
+        let id = SourceId { project: "shop".parse().unwrap(), name: "prod".parse().unwrap() };
+        wait.result(&id, status)
+    }
+
+    fn status(state: &str, history: Vec<SyncRow>) -> SourceStatus {
+        let row = SourceRow { state: state.to_owned(), ..SourceRow::default() };
+        SourceStatus { row, history, ..SourceStatus::default() }
+    }
+
+    fn sync(state: &str, by: Option<&str>) -> SyncRow {
+        SyncRow { state: state.to_owned(), by: by.map(str::to_owned), ..SyncRow::default() }
+    }
+
+    #[test]
+    fn a_request_is_judged_by_its_own_sync() {
+        let text = "web.yaml:3:1: unknown key".to_owned();
+        let mut failed = sync("failed", Some("ann"));
+        failed.problems.push(SourceProblem { text, ..SourceProblem::default() });
+        let repaired = status("suspended", vec![sync("applied", None), failed]);
+        let failure = result(SyncWait::Request, &repaired).unwrap_err();
+        assert_eq!(failure.details, "  web.yaml:3:1: unknown key\n");
+
+        let mut earlier = status("synced", vec![sync("applied", Some("ann"))]);
+        assert!(result(SyncWait::Request, &earlier).is_ok());
+        earlier.row.declined = Some("no such branch".to_owned());
+        assert_eq!(result(SyncWait::Request, &earlier).unwrap_err().message, "no such branch");
+    }
+
+    #[test]
+    fn put_succeeds_for_a_source_that_is_meant_to_wait() {
+        let put = |state: &str| result(SyncWait::Settings { last_sync: 0 }, &status(state, vec![]));
+        for state in ["synced", "out_of_sync", "suspended", "held"] {
+            assert!(put(state).is_ok(), "{state}");
+        }
+        for state in ["failed", "unreachable", "blocked", "reverted"] {
+            assert_eq!(put(state).unwrap_err().exit, Exit::FAILED, "{state}");
+        }
+    }
+}
