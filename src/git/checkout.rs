@@ -16,6 +16,7 @@ use crate::limits::{
 };
 use crate::object::split_at_byte;
 use crate::pack::{self, ObjectMap, spend};
+use crate::reservation::{ENTRY_BYTES, MemoryReservation};
 use crate::{AllowedSigners, Commit, GitError, ObjectId, ObjectKind};
 
 type GitTree = BTreeMap<Vec<u8>, TreeEntry>;
@@ -37,6 +38,7 @@ pub struct Checkout {
     /// The commit's object, which has its signature.
     raw: Bytes,
     root: Arc<GitTree>,
+    _memory: Arc<MemoryReservation>,
 }
 
 impl fmt::Debug for Checkout {
@@ -51,11 +53,13 @@ impl Checkout {
     /// # Errors
     /// The pack is invalid or too large, or lacks a part of the commit.
     pub fn from_pack(pack: &[u8], id: ObjectId) -> Result<Self, GitError> {
-        let mut reader =
-            TreeReader { objects: pack::read(pack)?, budget: GIT_CHECKOUT_BYTES_MAX, entries: 0 };
+        let mut memory = MemoryReservation::default();
+        let objects = pack::read(pack, &mut memory)?;
+        let mut reader = TreeReader { objects, memory, budget: GIT_CHECKOUT_BYTES_MAX, entries: 0 };
         let raw = reader.object(id, ObjectKind::Commit)?;
         let (commit, tree) = Commit::parse(id, &raw)?;
-        Ok(Self { commit: Arc::new(commit), raw, root: Arc::new(reader.tree(tree, 0, 0)?) })
+        let root = Arc::new(reader.tree(tree, 0, 0)?);
+        Ok(Self { commit: Arc::new(commit), raw, root, _memory: Arc::new(reader.memory) })
     }
 
     pub fn commit(&self) -> &Commit {
@@ -233,6 +237,7 @@ fn check_bounds(entries: usize, depth: usize, path_bytes: usize) -> Result<(), G
 /// Counts each use of an object: a few trees that repeat each other can describe billions of files.
 struct TreeReader {
     objects: ObjectMap,
+    memory: MemoryReservation,
     budget: usize,
     entries: usize,
 }
@@ -258,6 +263,7 @@ impl TreeReader {
             rest = after;
             self.entries += 1;
             check_bounds(self.entries, depth, prefix + name.len())?;
+            self.memory.grow(name.len() + ENTRY_BYTES)?;
             let mode = std::str::from_utf8(mode).map_err(|_| MALFORMED)?;
             let mode = u32::from_str_radix(mode, 8).map_err(|_| MALFORMED)?;
             let entry = match mode >> 12 {

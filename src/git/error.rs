@@ -20,6 +20,8 @@ pub enum GitError {
     Invalid(&'static str),
     #[error("the repository has more than {0} {1}; move the files to a smaller one")]
     TooLarge(usize, &'static str),
+    #[error("the memory for repositories is in use by other fetches; try again later")]
+    Busy,
     /// A path can't be followed or read.
     #[error("{0}")]
     Path(String),

@@ -19,6 +19,7 @@ use crate::limits::{GIT_PACK_BYTES_MAX, GIT_REDIRECTS_MAX, GIT_REFS_BYTES_MAX};
 use crate::protocol::{
     ADVERTISEMENT_TYPE, References, ServerCapabilities, list_request, parse_references,
 };
+use crate::reservation::Download;
 use crate::{Credentials, GitError, ObjectId};
 
 const DISCOVERY: &str = "/info/refs?service=git-upload-pack";
@@ -106,7 +107,7 @@ impl HttpTransport {
         Ok(references)
     }
 
-    pub(crate) async fn fetch(&self, id: ObjectId) -> Result<Vec<u8>, GitError> {
+    pub(crate) async fn fetch(&self, id: ObjectId) -> Result<Download, GitError> {
         let cached = self.cached().clone();
         let endpoint = match cached {
             Some(known) => known,
@@ -135,7 +136,7 @@ impl HttpTransport {
                            credentials, or serve the repository with git http-backend";
                 return Err(GitError::Settings(why.to_owned()));
             }
-            let body = response.body(GIT_REFS_BYTES_MAX).await?;
+            let body = download(&mut response, GIT_REFS_BYTES_MAX).await?;
             let (capabilities, references) = ServerCapabilities::parse(&body, prefixes)?;
             return Ok((GitEndpoint { base, capabilities }, references));
         }
@@ -163,13 +164,13 @@ impl HttpTransport {
         endpoint: &GitEndpoint,
         body: String,
         max: usize,
-    ) -> Result<Vec<u8>, GitError> {
+    ) -> Result<Download, GitError> {
         let request = EgressRequest::post(format!("{}/git-upload-pack", endpoint.base))
             .header(ACCEPT, "application/x-git-upload-pack-result")
             .body("application/x-git-upload-pack-request", body);
         let mut response = self.send(request, endpoint.capabilities.is_version_2).await?;
         self.check_status(&response)?;
-        Ok(response.body(max).await?)
+        download(&mut response, max).await
     }
 
     async fn send(
@@ -199,6 +200,14 @@ impl HttpTransport {
         };
         Err(GitError::Refused(format!("HTTP {status}{remedy}")))
     }
+}
+
+async fn download(response: &mut EgressResponse, max: usize) -> Result<Download, GitError> {
+    let mut body = Download::new(max);
+    while let Some(chunk) = response.chunk().await? {
+        body.grow(chunk.len())?.copy_from_slice(&chunk);
+    }
+    Ok(body)
 }
 
 fn header(response: &EgressResponse, name: HeaderName) -> &str {

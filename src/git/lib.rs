@@ -17,6 +17,7 @@ mod error;
 mod http;
 mod object;
 mod remote;
+mod reservation;
 mod signature;
 mod ssh;
 

@@ -9,6 +9,7 @@ use flate2::{Compression, Decompress, FlushDecompress, Status};
 use sha1::{Digest as _, Sha1};
 
 use crate::limits::{GIT_CHECKOUT_BYTES_MAX, GIT_DELTA_DEPTH_MAX, GIT_OBJECTS_MAX};
+use crate::reservation::{ENTRY_BYTES, MemoryReservation};
 use crate::{GitError, ObjectId, ObjectKind};
 
 pub(crate) type ObjectMap = BTreeMap<ObjectId, (ObjectKind, Bytes)>;
@@ -97,7 +98,7 @@ fn inflate(zlib: &mut Decompress, rest: &mut &[u8], size: usize) -> Result<Vec<u
 }
 
 /// The objects of a pack, by the IDs that their contents have.
-pub(crate) fn read(pack: &[u8]) -> Result<ObjectMap, GitError> {
+pub(crate) fn read(pack: &[u8], memory: &mut MemoryReservation) -> Result<ObjectMap, GitError> {
     let (body, checksum) = pack.split_last_chunk::<20>().ok_or(TRUNCATED)?;
     let mut rest = body.strip_prefix(HEADER).ok_or(MALFORMED)?;
     let count = u32::from_be_bytes(take(&mut rest)?) as usize;
@@ -111,6 +112,7 @@ pub(crate) fn read(pack: &[u8]) -> Result<ObjectMap, GitError> {
         let offset = body.len() - rest.len();
         let (entry, size) = entry_header(&mut rest, offset)?;
         spend(&mut budget, size)?;
+        memory.grow(size + ENTRY_BYTES)?;
         let data = inflate(&mut zlib, &mut rest, size)?;
         match entry {
             PackEntry::Whole(kind) => resolved.push((offset, kind, data, 0)),
@@ -128,6 +130,9 @@ pub(crate) fn read(pack: &[u8]) -> Result<ObjectMap, GitError> {
         let id = ObjectId::of(kind, &data);
         for base in [DeltaBase::Offset(offset), DeltaBase::Id(id)] {
             for (at, delta) in deltas.remove(&base).unwrap_or_default() {
+                let mut sizes = delta.as_slice();
+                varint(&mut sizes)?;
+                memory.grow(varint(&mut sizes)?.min(budget))?;
                 resolved.push((at, kind, apply_delta(&data, &delta, &mut budget)?, depth + 1));
             }
         }

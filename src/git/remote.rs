@@ -9,6 +9,7 @@ use crate::http::HttpTransport;
 use crate::limits::{GIT_FETCH_TIMEOUT_MS, GIT_LIST_TIMEOUT_MS};
 use crate::model::time::Millis;
 use crate::protocol::{References, extract_pack};
+use crate::reservation::MemoryReservation;
 use crate::ssh::SshTransport;
 use crate::{Checkout, Credentials, GitError, ObjectId};
 
@@ -93,6 +94,8 @@ impl Remote {
             GitTransport::Ssh(ssh) => within(GIT_FETCH_TIMEOUT_MS, ssh.fetch(id)).await?,
         };
         let unpacked = self.offload.run(move || {
+            let mut memory = MemoryReservation::default();
+            memory.grow(response.len())?;
             let pack = extract_pack(&response)?;
             drop(response);
             Checkout::from_pack(&pack, id)

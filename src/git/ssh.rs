@@ -19,6 +19,7 @@ use crate::protocol::{
     FLUSH, References, ServerCapabilities, list_request, next_packet, parse_references,
     payload_size,
 };
+use crate::reservation::Download;
 use crate::{GitError, ObjectId};
 
 const OPTIONS: [&str; 11] = [
@@ -55,7 +56,7 @@ impl SshTransport {
         Ok(references)
     }
 
-    pub(crate) async fn fetch(&self, id: ObjectId) -> Result<Vec<u8>, GitError> {
+    pub(crate) async fn fetch(&self, id: ObjectId) -> Result<Download, GitError> {
         let (mut session, first) = self.connect().await?;
         let (server, _) = ServerCapabilities::parse(&first, &[])?;
         let request = server.fetch_request(id)?;
@@ -70,7 +71,7 @@ impl SshTransport {
     }
 
     /// Also returns the server's first response. The key is in a file only until then.
-    async fn connect(&self) -> Result<(SshSession, Vec<u8>), GitError> {
+    async fn connect(&self) -> Result<(SshSession, Download), GitError> {
         let found = tokio::net::lookup_host((self.address.host.as_str(), self.address.port)).await;
         let found = found.map_err(|error| GitError::Connection(error.to_string()))?;
         let allowed: Vec<IpAddr> =
@@ -139,25 +140,21 @@ impl SshSession {
     }
 
     /// The packets up to and with the next flush.
-    async fn receive(&mut self, max: usize) -> Result<Vec<u8>, GitError> {
-        let mut response = Vec::new();
+    async fn receive(&mut self, max: usize) -> Result<Download, GitError> {
+        let mut response = Download::new(max);
         loop {
             let start = response.len();
             self.append(&mut response, 4).await?;
             let Some(size) = payload_size(&response[start..])? else { return Ok(response) };
-            if response.len() + size > max {
-                return Err(EgressError::TooLarge(max).into());
-            }
             self.append(&mut response, size).await?;
             // No flush follows a server's error.
             next_packet(&mut &response[start..])?;
         }
     }
 
-    async fn append(&mut self, response: &mut Vec<u8>, size: usize) -> Result<(), GitError> {
-        let start = response.len();
-        response.resize(start + size, 0);
-        if self.output.read_exact(&mut response[start..]).await.is_ok() {
+    async fn append(&mut self, response: &mut Download, size: usize) -> Result<(), GitError> {
+        let added = response.grow(size)?;
+        if self.output.read_exact(added).await.is_ok() {
             return Ok(());
         }
         self.child.stdin = None;

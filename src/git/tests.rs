@@ -43,30 +43,26 @@ fn trees_are_bounded_and_have_plain_names() {
 
 #[test]
 fn deltas_are_checked_and_may_precede_their_base() {
+    let read = |bytes: &[u8]| pack::read(bytes, &mut Default::default());
     let delta = b"\x05\x04\x91\x01\x03\x01!";
     let entries =
         [write_entry(7, &ObjectId::of(Blob, b"hello").0, delta), write_entry(3, &[], b"hello")];
-    assert!(
-        pack::read(&join_entries(&entries)).unwrap().contains_key(&ObjectId::of(Blob, b"ell!"))
-    );
-    assert_eq!(
-        pack::read(&join_entries(&entries[..1])),
-        Err(GitError::Invalid("a delta has no base"))
-    );
+    assert!(read(&join_entries(&entries)).unwrap().contains_key(&ObjectId::of(Blob, b"ell!")));
+    assert_eq!(read(&join_entries(&entries[..1])), Err(GitError::Invalid("a delta has no base")));
     assert!(matches!(apply_delta(b"hello", delta, &mut 3), Err(GitError::TooLarge(..))));
     for wrong in [b"\x05\x03\x91\x04\x03", b"\x05\x02\x91\x01\x03", b"\x04\x03\x91\x01\x03"] {
         assert!(apply_delta(b"hello", wrong, &mut 100).is_err());
     }
     let huge = join_entries(&[b"\xbf\xff\xff\xff\x7f".to_vec()]);
-    assert!(matches!(pack::read(&huge), Err(GitError::TooLarge(..))));
+    assert!(matches!(read(&huge), Err(GitError::TooLarge(..))));
 
     let after = |entry: &[u8]| write_entry(6, &[entry.len() as u8], b"\x05\x05\x90\x05");
     let mut chain = vec![entries[1].clone(), after(&entries[1])];
     let next = after(&chain[1]);
     chain.resize(GIT_DELTA_DEPTH_MAX + 1, next.clone());
-    assert!(pack::read(&join_entries(&chain)).is_ok());
+    assert!(read(&join_entries(&chain)).is_ok());
     chain.push(next);
-    assert!(pack::read(&join_entries(&chain)).is_err());
+    assert!(read(&join_entries(&chain)).is_err());
 }
 
 #[test]

@@ -6,6 +6,8 @@
 pub const GIT_PACK_BYTES_MAX: usize = 64 << 20;
 /// Bytes of one commit with all its files, uncompressed.
 pub const GIT_CHECKOUT_BYTES_MAX: usize = 256 << 20;
+/// Bytes of memory for all downloads and unpacked commits of one server.
+pub const GIT_MEMORY_BYTES_MAX: usize = 768 << 20;
 /// Files and directories of one commit.
 pub const GIT_OBJECTS_MAX: usize = 100_000;
 /// Levels of directories in a repository.
