@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::identity::{self, WRITE_POLICY};
+use super::networks;
 use super::repository::CommitContents;
 use crate::admission::{allow_existing, check_jobs, check_readers_in};
 use crate::context::Context;
@@ -129,6 +130,9 @@ impl CommitTrial {
                 self.plan.problems.push(contents.problem(&write.key, detail));
                 pending.push(write);
             }
+        }
+        if let Some((key, message)) = networks::first_change(&before, &self.id, &self.plan.writes) {
+            self.plan.problems.push(contents.problem(key, message));
         }
         if self.plan.blocked && !pending.is_empty() {
             let sync = self.id.command("sync");

@@ -10,6 +10,7 @@ mod controller;
 mod files;
 mod hook;
 mod identity;
+mod networks;
 mod poll;
 mod read;
 mod repository;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use orch_git::{AllowedSigners, Checkout, Credentials, ObjectId, Remote};
+use orch_git::{AllowedSigners, Checkout, Credentials, GitError, ObjectId, Remote};
 
 use super::{files, one_line};
 use crate::context::Context;
@@ -54,6 +54,18 @@ pub(super) struct Repository {
 
 fn describe(error: impl ToString) -> String {
     one_line(&error.to_string(), MESSAGE_BYTES_MAX)
+}
+
+fn describe_fetch(error: GitError) -> String {
+    match &error {
+        // The words of Git and of JGit.
+        GitError::Refused(why) if why.contains("not our ref") || why.ends_with("not valid") => {
+            "the Git server no longer has the commit, or serves only the tips of branches and \
+             tags; push a branch at it, or set uploadpack.allowReachableSHA1InWant there"
+                .to_owned()
+        }
+        _ => describe(error),
+    }
 }
 
 impl Repository {
@@ -126,7 +138,7 @@ impl Repository {
         let object =
             commit.parse::<ObjectId>().map_err(|_| format!("{commit} is not a valid commit"))?;
         let remote = self.remote(state, spec).await?;
-        let checkout = remote.fetch(object).await.map_err(describe)?;
+        let checkout = remote.fetch(object).await.map_err(describe_fetch)?;
         let (id, spec) = (self.id.clone(), spec.clone());
         let permit = self.context.work.commits.enter().await;
         permit.run(move |_| Arc::new(read(&checkout, &id, &spec))).await.map_err(describe)
