@@ -44,6 +44,7 @@ pub mod schedule;
 pub mod series;
 mod servers;
 pub mod services;
+mod source;
 pub mod start;
 pub mod store;
 mod tables;

@@ -59,7 +59,7 @@ fn app(number: u32, instances: u32) -> Value {
     })
 }
 
-async fn body(request: RequestBuilder) -> Result<Bytes, BenchError> {
+pub(super) async fn body(request: RequestBuilder) -> Result<Bytes, BenchError> {
     let response = request.send().await.map_err(BenchError::api)?;
     let (status, body) = (response.status(), response.bytes().await.map_err(BenchError::api)?);
     if status.is_success() {

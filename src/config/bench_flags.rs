@@ -22,6 +22,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
   orch bench marathon                               Marathon's list of 2,000 apps with 20,000 tasks
+  orch bench source                                 from a push to 1,000 accepted jobs
   orch bench start --image busybox:1                container start time, compared with docker run
   orch bench services --image busybox:1             restarts, updates, drains, compared with Swarm
   orch bench zk 127.0.0.1:2181 127.0.0.1:2182       compare two servers of the ZooKeeper protocol
@@ -240,6 +241,18 @@ pub enum BenchVerb {
         instances: u32,
         /// How often to repeat each measurement
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        runs: u32,
+        /// Directory for the servers' data [default: the one for temporary files]
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
+    /// Measure polls and syncs of a source, on three servers with simulated nodes
+    Source {
+        /// Number of jobs in the repository
+        #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=4000))]
+        jobs: u32,
+        /// How often to repeat each measurement
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
         runs: u32,
         /// Directory for the servers' data [default: the one for temporary files]
         #[arg(long)]
