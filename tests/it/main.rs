@@ -59,6 +59,7 @@ mod secrets;
 mod security;
 mod server;
 mod settings;
+mod sources;
 mod survival;
 mod traces;
 mod traffic;

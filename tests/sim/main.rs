@@ -35,6 +35,7 @@ mod restores;
 mod convergence;
 mod run;
 mod sessions;
+mod source;
 mod tenants;
 mod trace;
 mod upgrade;

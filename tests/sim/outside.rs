@@ -1,4 +1,4 @@
-//! The world outside the cluster: a webhook that is slow, and sometimes fails or does not answer.
+//! The world outside the cluster: a webhook and a Git server, which are slow and sometimes fail.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,17 +8,20 @@ use futures::future::BoxFuture;
 use orch::env::egress::{
     Egress, EgressClient, EgressError, EgressRequest, EgressResponse, Loopback, Mail,
 };
+use orch::git::memory::MemoryRepository;
 use serde_json::Value;
 use tokio::time::sleep;
 
 use super::random::{below, between};
 
 pub const WEBHOOK: &str = "https://chat.example/hook";
+pub const REPOSITORY: &str = "https://git.example/shop.git";
 /// How often one message fails at most: less often than a server tries.
 const FAILURES_MAX: u64 = 2;
 
 #[derive(Debug, Default)]
 pub struct Outside {
+    pub repository: Mutex<MemoryRepository>,
     accepted: Mutex<Vec<Value>>,
     /// By message.
     failures: Mutex<BTreeMap<Bytes, u64>>,
@@ -32,6 +35,17 @@ impl Outside {
 
     pub fn failures(&self) -> u64 {
         self.failures.lock().unwrap().values().sum()
+    }
+
+    /// The answer may be outdated when it arrives, or truncated.
+    async fn serve_git(&self, request: Bytes) -> EgressResponse {
+        let (content_type, mut body) = self.repository.lock().unwrap().answer(&request);
+        sleep(between(1, 800)).await;
+        if below(10) == 0 {
+            body.truncate(below(body.len() as u64) as usize);
+        }
+        let response = http::Response::builder().header("content-type", content_type);
+        EgressResponse::new(response.body(body).unwrap())
     }
 
     fn accept(&self, message: Bytes) -> bool {
@@ -53,6 +67,9 @@ impl Egress for Outside {
         request: EgressRequest,
     ) -> BoxFuture<'a, Result<EgressResponse, EgressError>> {
         Box::pin(async move {
+            if request.url.starts_with(REPOSITORY) {
+                return Ok(self.serve_git(request.body.unwrap_or_default()).await);
+            }
             assert_eq!((request.method.as_str(), request.url.as_str()), ("POST", WEBHOOK));
             sleep(between(1, 500)).await;
             let is_accepted = self.accept(request.body.unwrap());

@@ -24,6 +24,7 @@ use super::random::below;
 use super::registers::{self, History};
 use super::restores;
 use super::sessions::{self, Ledger};
+use super::source;
 use super::subscribers::{self, ReceivedEvents};
 use super::trace::Trace;
 use super::upgrade::Upgrade;
@@ -211,6 +212,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     });
     let mut fleet = Fleet::start(&mut cluster);
     let autoscales = autoscale::begin(&mut cluster);
+    let pushers = source::begin(&mut cluster);
     let administrator = Administrator::begin(&mut cluster);
     let mut nemesis = Nemesis::new(&mut cluster);
     let mut upgrade = Upgrade::new(&cluster, plan.storm);
@@ -246,6 +248,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     let moved = migration.close(&mut cluster, RECOVERY_TIMEOUT);
     clients.into_iter().for_each(|client| cluster.kernel.end(client, false));
     fleet.heal(&mut cluster);
+    let syncs = pushers.first().map_or(0, |pusher| source::end(&mut cluster, *pusher));
     if autoscales {
         autoscale::end(&mut cluster);
     }
@@ -277,6 +280,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     counts.insert("clusters whose time was set", was_set.into());
     counts.insert("alerts delivered", delivered);
     counts.insert("autoscaled services", autoscales.into());
+    counts.insert("syncs of sources", syncs);
     counts.extend(ledger.counts());
     counts.extend(happened);
     counts.extend(moved);

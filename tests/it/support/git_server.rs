@@ -22,6 +22,8 @@ pub enum GitFault {
     Dead,
     /// Holds requests until the fault is removed.
     Slow,
+    /// Holds only the requests for this commit.
+    SlowCommit(String),
     /// Sends this commit, whichever is asked for.
     Lying(String),
     /// Leaves out the end of each response.
@@ -204,7 +206,8 @@ async fn answer(
     shared.lock().unwrap().requests += 1;
     loop {
         let state = shared.lock().unwrap().clone();
-        if state.fault != Some(GitFault::Slow) {
+        let is_held = matches!(&state.fault, Some(GitFault::SlowCommit(id)) if body.contains(id));
+        if !is_held && state.fault != Some(GitFault::Slow) {
             let work = move || respond(&state, &method, &uri, &headers, body);
             return tokio::task::spawn_blocking(work).await.unwrap();
         }

@@ -1,0 +1,90 @@
+//! Which commit runs: reverts, rollbacks and soaking; results; the cost of polls and syncs.
+
+use serde_json::Value;
+
+use super::fixture::{Fixture, contains};
+use crate::notifications::{Webhook, wait_for_text};
+use crate::support::{Cluster, LoopbackAddress, SHORT, orch, wait_until};
+
+#[test]
+fn a_reverted_commit_is_reported_and_neither_retried_nor_promoted() {
+    let shop = Fixture::new(Cluster::single("process"));
+    let address = LoopbackAddress::next().port(9000);
+    let webhook = Webhook::start(address);
+    shop.cluster.put_secret(&["chat", "-p", "shop"], &format!("http://{address}/hush-1")).ok();
+    let first = shop.start_web(1, "--notify chat");
+    shop.put("prod", "--after shop --soak 1s");
+    shop.put("late", "--after shop --soak 30m");
+    shop.wait("prod", "synced", &first);
+
+    let bad = shop.commit_web(1, "bad");
+    let syncs = shop.push("reverted")["last_sync"].clone();
+    let results = || {
+        let line = |one: &Value| format!("{} {};", one["state"], one["commit"]).replace('"', "");
+        webhook.messages("/hush-1").iter().map(line).collect::<String>()
+    };
+    wait_for_text(
+        &format!("applied {first};healthy {first};applied {bad};reverted {bad};"),
+        results,
+    );
+    // Two polls span the delay of a retry.
+    let requests = shop.git.state().requests;
+    shop.put("shop", "--every 1s");
+    shop.wait_for_request(requests + 2);
+    assert_eq!(shop.wait("shop", "reverted", &bad)["last_sync"], syncs);
+    shop.assert_release("one");
+    assert_eq!(shop.wait("prod", "synced", &first)["last_sync"], 1);
+    contains(&shop.wait("late", "out_of_sync", "")["message"], "healthy for 30m");
+
+    shop.orch("source sync shop --detach").ok();
+    shop.wait_for("shop", "another attempt", |status| {
+        status["history"][0]["cause"] == "request" && status["history"][0]["changed"] == 1
+    });
+}
+
+#[test]
+fn a_rollback_holds_until_a_newer_commit_and_needs_its_commit() {
+    let shop = Fixture::new(Cluster::start(1));
+    let first = shop.start_web(0, "");
+    let second = shop.commit_web(0, "two");
+    shop.push("synced");
+    shop.orch("source rollback shop").ok();
+    // New settings cause a poll, before which the state is `pending`.
+    shop.put("shop", "--every 1h");
+    shop.wait("shop", "held", &first);
+    shop.assert_release("one");
+
+    shop.git.force_push(&first);
+    shop.commit_web(0, "three");
+    shop.push("synced");
+    shop.orch(&format!("source rollback shop --to {second}"))
+        .code(1)
+        .says(&["push a branch at it"]);
+    shop.assert_release("three");
+}
+
+#[test]
+fn a_poll_without_a_change_is_one_request_and_no_log_entry() {
+    let shop = Fixture::new(Cluster::start(1));
+    shop.start_web(0, "--every 1s");
+    let index = || shop.http.get("/v1/sources").ok().headers["orch-index"].clone();
+    // A new cluster has entries of its own at first.
+    wait_until("a whole poll without a log entry", SHORT, || {
+        let (before, requests) = (index(), shop.git.state().requests);
+        shop.wait_for_request(requests + 1);
+        let sent = shop.git.state().requests - requests;
+        if index() == before { Ok(()) } else { Err(format!("entries in {sent} requests")) }
+    });
+    shop.put("shop", "--every 1h");
+    shop.orch("source sync shop").ok();
+    shop.git.state().requests = 0;
+    shop.orch("source sync shop").ok();
+    assert_eq!(shop.git.state().requests, 1);
+}
+
+#[test]
+fn the_benchmark_syncs_all_its_jobs() {
+    let rows = orch(&["bench", "source", "--jobs", "20", "--runs", "1", "-o", "json"]).ok().json();
+    assert!(rows[0]["value"] == 1.0 && rows[2]["value"] == 20.0, "{rows}");
+    assert_eq!(rows[6]["what"], "all jobs changed: webhook to accepted");
+}
