@@ -126,8 +126,14 @@ fn declare(
         DefinitionKind::App
     };
     let form = AppDocument::from_request(app.id, kind, ask.definition, None, false);
-    let around =
-        TranslationContext { job: &job, version, needs: &BTreeSet::new(), jobs: &catalog.jobs };
+    let cluster_networks = app.job.spec().cluster_task().is_some();
+    let around = TranslationContext {
+        job: &job,
+        version,
+        needs: &BTreeSet::new(),
+        jobs: &catalog.jobs,
+        cluster_networks,
+    };
     let unmet = form
         .translate(around)
         .map_err(|why| Problem::invalid(format!("definition: {}", why.body())))?

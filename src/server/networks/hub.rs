@@ -3,8 +3,9 @@
 //! A change of a network is encoded once, and all its nodes get the same bytes. Nothing is queued
 //! for a node: when it is ready, it gets the differences since the digest that it has.
 //!
-//! Only peers count for acknowledgements. A node whose replicas are all lost, or that was revoked,
-//! is dropped from the tunnels of the others, so that what it still believes has no effect.
+//! Peers count for acknowledgements, and so do nodes that have yet to learn that they have left a
+//! network. A node that is lost or revoked is dropped from the tunnels of the others, so that its
+//! stale routes have no effect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -74,6 +75,8 @@ pub struct NetworkHub {
     /// Addresses that a peer may still route: the networks that they have left, and at which
     /// position. Without a network, they left before this term.
     withdrawn: BTreeMap<Ipv4Addr, BTreeMap<Option<NetworkId>, u64>>,
+    /// Nodes that have left a network, with the position that they have yet to acknowledge.
+    former_peers: BTreeMap<(Option<NetworkId>, NodeName), u64>,
     /// The position at which a next key was published, until it is confirmed.
     rotations: BTreeMap<AddressBlock, u64>,
     confirmed: BTreeSet<AddressBlock>,
@@ -115,7 +118,8 @@ impl NetworkHub {
     }
 
     fn withdraw_inherited(&mut self, state: &State) {
-        for host in state.networks().hosts().values() {
+        for (node, host) in state.networks().hosts() {
+            self.former_peers.insert((None, node.clone()), self.position);
             let has_ended = |id: AllocId| state.alloc(id).is_none_or(|alloc| alloc.ended());
             let ended = host.leases.iter().filter(|(_, id)| has_ended(**id));
             let ended = ended.map(|(last, _)| host.block.address(*last));
@@ -147,6 +151,9 @@ impl NetworkHub {
             concerned.extend(new.blocks.iter().copied());
             let members = delta.members.iter().filter(|row| row.1.is_none()).map(|row| row.0);
             let peers = delta.peers.iter().filter(|row| row.1.is_none());
+            for peer in peers.clone().filter_map(|row| old.contents.peers.get(&row.0)) {
+                self.former_peers.insert((Some(id.clone()), peer.node.clone()), self.position);
+            }
             for address in members.chain(peers.map(|row| row.0.node_address())) {
                 self.withdrawn.entry(address).or_default().insert(Some(id.clone()), self.position);
             }
@@ -264,6 +271,10 @@ impl NetworkHub {
     /// routes any more. `state` is that of the last [`Self::advance`].
     pub fn sweep(&mut self, state: &State, now: Timestamp) -> Vec<NetworkEdit> {
         self.subscriptions.retain(|node, _| state.node(node).is_some());
+        self.former_peers.retain(|(_, node), position| {
+            state.node(node).is_some_and(|known| known.state == NodeState::Ready)
+                && self.subscriptions.get(node).is_none_or(|one| one.applied < *position)
+        });
         self.settle_acknowledged();
         let mut edits = Vec::new();
         for (node, host) in state.networks().hosts() {
@@ -304,10 +315,18 @@ impl NetworkHub {
                 peers.map(|peer| self.subscriptions.get(&peer.node).map_or(0, |one| one.applied));
             floors.insert(id, applied.min().unwrap_or(u64::MAX));
         }
-        let lowest = floors.values().copied().min().unwrap_or(u64::MAX);
+        let mut inherited = u64::MAX;
+        for (id, node) in self.former_peers.keys() {
+            let floor =
+                id.as_ref().map_or(&mut inherited, |id| floors.entry(id).or_insert(u64::MAX));
+            *floor = (*floor).min(self.subscriptions.get(node).map_or(0, |one| one.applied));
+        }
+        let lowest = floors.values().copied().fold(inherited, u64::min);
         let floor = |id: &NetworkId| floors.get(id).copied().unwrap_or(u64::MAX);
         self.withdrawn.retain(|_, left| {
-            left.retain(|id, position| id.as_ref().map_or(lowest, floor) < *position);
+            left.retain(|id, position| {
+                id.as_ref().map_or(lowest, floor).min(inherited) < *position
+            });
             !left.is_empty()
         });
         for (block, position) in &self.rotations {

@@ -2,7 +2,7 @@
 //!
 //! Checks leases, not new placements: the state seldom picks a free address again at once, but may.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
@@ -48,6 +48,8 @@ fn any_step() -> impl Strategy<Value = Step> {
 struct LaggingCluster {
     cluster: Cluster,
     in_flight: BTreeMap<u8, v1::NetworkUpdate>,
+    /// Nodes that were lost at some time.
+    lost: BTreeSet<u8>,
 }
 
 fn live_on(cluster: &Cluster, node: u8) -> Vec<AllocId> {
@@ -83,6 +85,7 @@ impl LaggingCluster {
             }
             Step::Lose if known.state == NodeState::Ready => {
                 self.in_flight.remove(&node);
+                self.lost.insert(node);
                 cluster.lose(node);
             }
             Step::NewLeader => {
@@ -105,13 +108,15 @@ impl LaggingCluster {
         (1..=3).for_each(|node| self.take(node, step));
     }
 
-    /// Each address that a replica of this node can reach belongs to the allocation that the node
-    /// has for it. A lost node has no replicas.
+    /// Each address that this node knows belongs to the allocation that the node has for it. Of a
+    /// node that was lost, only those count that its new replicas can reach.
     fn check_leases(&self, node: u8) {
         let (topology, live) = (&self.cluster.nodes[&node], live_on(&self.cluster, node));
         let used = topology.networks.values().filter(|network| {
             let mut members = network.members.iter();
-            members.any(|(at, one)| live.contains(&one.alloc) && topology.routes(*at, one.alloc))
+            !self.lost.contains(&node)
+                || members
+                    .any(|(at, one)| live.contains(&one.alloc) && topology.routes(*at, one.alloc))
         });
         let hosts = self.cluster.state.networks().hosts();
         for (address, member) in used.flat_map(|network| &network.members) {
@@ -129,7 +134,8 @@ proptest! {
     fn an_address_is_free_only_once_no_member_is_routed_to_it(
         steps in prop::collection::vec((1..=3u8, any_step()), 40..100),
     ) {
-        let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight: BTreeMap::new() };
+        let (in_flight, lost) = Default::default();
+        let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight, lost };
         lagging.cluster.streams.clear();
         lagging.take_on_all(Step::Reconnect);
         for (node, step) in steps {
