@@ -51,6 +51,7 @@ pub mod resources;
 pub mod role;
 pub mod policy;
 pub mod pool;
+pub mod preview;
 pub mod route_rules;
 pub mod run;
 pub mod schedule;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::name::{JobId, JobName, NameError, PolicyName, ProjectName, SourceName};
+use super::preview::{PreviewOrigin, PreviewSpec};
 use super::role::RoleRule;
 use super::secret::SecretName;
 use super::time::{Millis, Timestamp};
@@ -74,6 +75,8 @@ pub struct SourceSpec {
     pub notify: Option<SecretName>,
     /// Whether it may call the loopback interface of a server.
     pub local: bool,
+    pub previews: Option<PreviewSpec>,
+    pub preview_of: Option<PreviewOrigin>,
     /// The caller that has last put it.
     pub put_by: String,
     /// The permissions of that caller then, which the source never exceeds.

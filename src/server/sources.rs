@@ -72,7 +72,7 @@ impl ReportCalls {
         report: &SourceReport,
     ) -> Result<(), String> {
         let Some(name) = spec.notify.clone() else { return Ok(()) };
-        let secret = SecretId { project: id.project.clone(), name };
+        let secret = SecretId { project: spec.secrets_project(id), name };
         let version =
             self.vault.consensus().views().borrow().state.secrets().newest(&secret).cloned();
         let version = version.map_err(|why| why.message)?;

@@ -121,6 +121,7 @@ impl Command {
             }
             Self::ResizeJob { .. } => THIRD,
             Self::ChangeProject { change: ProjectChange::Name { .. }, .. } => THIRD,
+            Self::ChangeProject { change: ProjectChange::CreateLike { .. }, .. } => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_3() => {
                 THIRD
             }

@@ -48,6 +48,7 @@ pub mod role;
 pub mod route;
 pub mod policy;
 pub mod pool;
+pub mod preview;
 pub mod run;
 pub mod secret;
 pub mod server;

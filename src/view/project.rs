@@ -173,6 +173,9 @@ pub struct ProjectRequest {
     /// To create it: whether it stays inactive until it is started.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inactive: bool,
+    /// To create it: the project whose settings, budget, variables and policies it gets; no secrets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub like: Option<String>,
     /// What it is for.
     pub description: Option<String>,
     /// Its labels.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::job::FieldChange;
+use super::preview::{PreviewRow, PreviewSettings};
 use super::time::Time;
 use crate::model::source::{SourceCommit, SyncProblem};
 
@@ -49,6 +50,9 @@ pub struct PutSource {
     /// Allow a server's loopback interface; implied if `git` names it.
     #[serde(default)]
     pub local: bool,
+    /// Give each matching branch a project of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previews: Option<PreviewSettings>,
 }
 
 /// A request for a sync.
@@ -168,6 +172,14 @@ pub struct SourceStatus {
     pub items: Vec<SourceItemRow>,
     /// Its syncs, newest first.
     pub history: Vec<SyncRow>,
+    /// The branches that match its pattern of previews.
+    pub previews: Vec<PreviewRow>,
+    /// Why those are outdated or incomplete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previews_error: Option<String>,
+    /// `PROJECT/NAME` of the source whose preview it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preview_of: Option<String>,
 }
 
 /// Something that a source owns.

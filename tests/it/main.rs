@@ -46,6 +46,7 @@ mod notifications;
 mod partition;
 mod podman;
 mod pools;
+mod previews;
 mod projects;
 mod proxy;
 mod registries;

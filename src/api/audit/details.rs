@@ -125,6 +125,9 @@ fn project(change: &ProjectChange) -> Value {
         ProjectChange::Create { edit, inactive, .. } => {
             with(settings(edit), json!({ "inactive": flag(*inactive) }))
         }
+        ProjectChange::CreateLike { like, edit, inactive, .. } => {
+            with(settings(edit), json!({ "inactive": flag(*inactive), "like": like }))
+        }
         ProjectChange::Set(edit) => settings(edit),
         ProjectChange::Pause { stop } => json!({ "stop": flag(*stop) }),
         ProjectChange::Delete { cascade } => json!({ "cascade": flag(*cascade) }),

@@ -15,6 +15,7 @@ pub(super) mod job;
 pub(crate) mod incident;
 pub(super) mod node;
 pub(super) mod ownership;
+pub(super) mod preview;
 pub(super) mod project;
 pub(super) mod run;
 pub(super) mod source;

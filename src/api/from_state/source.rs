@@ -1,5 +1,6 @@
 //! Converts sources to the API's JSON types, and says what each waits for.
 
+use super::preview;
 use crate::model::name::JobId;
 use crate::model::role::Subject;
 use crate::model::source::{ItemKey, OwnedItem, SourceId, SourceSpec, SyncRecord, short_commit};
@@ -11,7 +12,7 @@ use crate::view::source::{JobSource, PutSource, SourceItemRow, SourceRow, Source
 use crate::view::time::Time;
 
 /// Its state, and the reason.
-fn condition(
+pub(super) fn condition(
     state: &State,
     now: Timestamp,
     id: &SourceId,
@@ -100,6 +101,7 @@ fn settings(spec: &SourceSpec) -> PutSource {
         soak: spec.after.as_ref().map(|_| spec.soak.to_string()),
         notify: spec.notify.as_ref().map(ToString::to_string),
         local: spec.local,
+        previews: spec.previews.as_ref().map(preview::settings),
     }
 }
 
@@ -157,6 +159,9 @@ pub(crate) fn status(
         problems: source.failure.iter().flat_map(|one| &one.problems).map(Into::into).collect(),
         items: source.items.iter().map(item_row).collect(),
         history: source.history.iter().rev().map(|record| sync_row(record)).collect(),
+        previews: preview::rows(state, now, id, source),
+        previews_error: source.branches_error.clone(),
+        preview_of: source.spec.preview_of.as_ref().map(|origin| origin.parent.to_string()),
     }
 }
 

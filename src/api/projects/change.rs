@@ -121,6 +121,20 @@ pub(crate) async fn check_exists(
     Err(Problem { detail, ..problem })
 }
 
+/// Refuses a caller who may not read a template, or give its members their roles in `name`.
+pub(crate) fn check_template(
+    state: &crate::state::State,
+    caller: &Caller,
+    like: &ProjectName,
+    name: &ProjectName,
+) -> Result<(), Problem> {
+    for kind in [Kind::Variable, Kind::Policy] {
+        caller.needs(Permission::new(Verb::Read, kind), Some(like))?;
+    }
+    let mut members = state.projects().get(like).into_iter().flat_map(|one| &one.settings.members);
+    members.try_for_each(|(token, role)| caller.needs_role(*role, name, &format!("member {token}")))
+}
+
 /// Creates a project.
 #[utoipa::path(
     post, path = "/v1/projects", tag = "projects", params(WriteHeaders), request_body = ProjectRequest,
@@ -136,8 +150,16 @@ pub(crate) async fn create_project(
     let name = parse_field("name", ask.name.as_deref().unwrap_or_default())?;
     let (inactive, by) = (ask.inactive, caller.name().to_owned());
     let project = ProjectName::clone(&name);
+    let like =
+        ask.like.as_deref().map(|like| parse_field::<ProjectName>("like", like)).transpose()?;
+    if let Some(like) = &like {
+        check_template(&context.newest().await?.state, &caller, like, &project)?;
+    }
     let edit = context.work.parse(bytes, move || edit(&caller, &project, ask)).await??;
-    let create = ProjectChange::Create { edit, inactive, by };
+    let create = match like {
+        Some(like) => ProjectChange::CreateLike { like, edit, inactive, by },
+        None => ProjectChange::Create { edit, inactive, by },
+    };
     Ok((StatusCode::CREATED, change(&context, key, name, create).await?))
 }
 
@@ -155,6 +177,9 @@ pub(crate) async fn set_project(
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
 ) -> Result<Json<ProjectRow>, Problem> {
+    if ask.like.is_some() {
+        return Err(Problem::invalid("like applies to a new project only; remove it"));
+    }
     if ask.inactive || ask.name.as_deref().is_some_and(|other| other != name.as_str()) {
         return Err(Problem::invalid("name and inactive apply to a new project only; remove them"));
     }

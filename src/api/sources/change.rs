@@ -71,7 +71,7 @@ pub(super) async fn put_source(
     change(&context, key, &id, SourceAction::Put(spec)).await
 }
 
-/// Removes a source with its bindings. What it has applied stays.
+/// Removes a source with its bindings and previews. What it has applied stays.
 #[utoipa::path(
     delete, path = "/v1/sources/{name}", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
@@ -184,6 +184,7 @@ impl AuditDetails for SourceChange {
                 "git": spec.url, "ref": spec.reference, "path": spec.path,
                 "prune": flag(spec.prune), "manual": flag(spec.manual), "local": flag(spec.local),
                 "credentials": spec.credentials, "notify": spec.notify,
+                "previews": spec.previews.as_ref().map(crate::from_state::preview::settings),
                 "signed": spec.signed_by.is_some(),
                 "after": spec.after.as_ref().map(ToString::to_string),
             }),

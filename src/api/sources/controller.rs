@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::{poll, sync};
+use super::{poll, previews, sync};
 use crate::consensus::CommittedReply;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::context::Context;
@@ -54,6 +54,7 @@ impl Controller for SourceController {
                             changes,
                         };
                         let syncs = sync::run(worker.clone(), fetches.clone());
+                        let syncs = futures::future::join(syncs, previews::run(worker.clone()));
                         (sender, tasks.spawn(futures::future::join(poll::run(worker), syncs)))
                     });
                     sender.send_replace(());

@@ -3,6 +3,7 @@
 //!
 //! `controller` runs two loops for each source, which share only the state: `poll` records the
 //! newest commit, and `sync` applies it after `check` has tried it on a copy of the state.
+//! A third, `previews`, starts and ends the previews of branches.
 
 mod change;
 mod check;
@@ -12,6 +13,7 @@ mod hook;
 mod identity;
 mod networks;
 mod poll;
+mod previews;
 mod read;
 mod repository;
 mod settings;

@@ -26,7 +26,7 @@ pub(super) async fn run(mut worker: SourceWorker) {
             continue;
         };
         let mut pause = source.spec.every.as_duration();
-        if source.spec.after.is_some() {
+        if source.spec.after.is_some() || source.spec.preview_of.is_some() {
             // It only reads the state.
             pause = TICK;
         } else if polled.is_err() {

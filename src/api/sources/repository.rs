@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use orch_git::{AllowedSigners, Checkout, Credentials, GitError, ObjectId, Remote};
 
-use super::{files, one_line};
+use super::{files, one_line, previews};
 use crate::context::Context;
 use crate::env::egress::Loopback;
 use crate::jobfile::source::VariableDefinition;
@@ -13,7 +13,7 @@ use crate::limits::{MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
 use crate::model::certificate::RawBytes;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem};
-use crate::planner::sources::soaked_commit;
+use crate::planner::sources::{preview_head, ref_names, soaked_commit};
 use crate::state::State;
 use crate::state::sources::{ItemContent, ItemWrite, Source};
 
@@ -52,7 +52,7 @@ pub(super) struct Repository {
     remote: Option<(RemoteKey, Arc<Remote>)>,
 }
 
-fn describe(error: impl ToString) -> String {
+pub(super) fn describe(error: impl ToString) -> String {
     one_line(&error.to_string(), MESSAGE_BYTES_MAX)
 }
 
@@ -79,7 +79,7 @@ impl Repository {
         state: &State,
         spec: &Arc<SourceSpec>,
     ) -> Result<Arc<Remote>, String> {
-        let project = self.id.project.clone();
+        let project = spec.secrets_project(&self.id);
         let secret = spec.credentials.clone().map(|name| SecretId { project, name });
         let version = secret.as_ref().map(|secret| state.secrets().newest(secret).cloned());
         let key = (spec.clone(), version.transpose().map_err(describe)?);
@@ -112,12 +112,10 @@ impl Repository {
         if let Some(after) = &source.spec.after {
             return soaked_commit(state, source, after, self.context.consensus.state_time());
         }
-        let name = &source.spec.reference;
-        let names = if name == "HEAD" || name.starts_with("refs/") {
-            vec![name.clone()]
-        } else {
-            vec![format!("refs/heads/{name}"), format!("refs/tags/{name}")]
-        };
+        if let Some(origin) = &source.spec.preview_of {
+            return Ok(preview_head(state, source, origin));
+        }
+        let (name, names) = (&source.spec.reference, ref_names(&source.spec));
         let remote = self.remote(state, &source.spec).await?;
         let listed = remote.list_refs(&names).await.map_err(describe)?;
         match names.iter().find_map(|name| listed.get(name)) {
@@ -139,13 +137,13 @@ impl Repository {
             commit.parse::<ObjectId>().map_err(|_| format!("{commit} is not a valid commit"))?;
         let remote = self.remote(state, spec).await?;
         let checkout = remote.fetch(object).await.map_err(describe_fetch)?;
-        let (id, spec) = (self.id.clone(), spec.clone());
+        let (state, id, spec) = (Box::new(state.clone()), self.id.clone(), spec.clone());
         let permit = self.context.work.commits.enter().await;
-        permit.run(move |_| Arc::new(read(&checkout, &id, &spec))).await.map_err(describe)
+        permit.run(move |_| Arc::new(read(&state, &checkout, &id, &spec))).await.map_err(describe)
     }
 }
 
-fn read(checkout: &Checkout, id: &SourceId, spec: &SourceSpec) -> CommitContents {
+fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) -> CommitContents {
     let verify = |text: &str| checkout.verify(&AllowedSigners::parse(text)?);
     let (found, signer) = (checkout.commit(), spec.signed_by.as_deref().map(verify).transpose());
     let line = |text: &str| one_line(text, SOURCE_TEXT_BYTES_MAX);
@@ -160,7 +158,11 @@ fn read(checkout: &Checkout, id: &SourceId, spec: &SourceSpec) -> CommitContents
         contents.problems.push(describe(why).into());
         return contents;
     }
-    match files::read(checkout, &spec.path, &id.project, id.name.as_str()) {
+    let mut defined = files::read(checkout, &spec.path, &id.project, id.name.as_str());
+    if let Some(origin) = &spec.preview_of {
+        defined = defined.and_then(|all| previews::restrict(state, id, &origin.domain, all));
+    }
+    match defined {
         Ok(files) => {
             for item in files.jobs {
                 contents.add(ItemContent::Job(item.value.into()), item.file, item.line);

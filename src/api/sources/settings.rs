@@ -3,6 +3,7 @@
 use orch_git::{AllowedSigners, check_url};
 
 use super::identity::ceiling;
+use super::previews;
 use crate::error::Problem;
 use crate::guard::Caller;
 use crate::limits::{SOURCE_DURATION_MS_MAX, SOURCE_KEYS_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
@@ -15,7 +16,7 @@ use crate::model::url::names_loopback;
 use crate::state::State;
 use crate::view::source::PutSource;
 
-fn invalid(field: &str, why: impl std::fmt::Display) -> Problem {
+pub(super) fn invalid(field: &str, why: impl std::fmt::Display) -> Problem {
     Problem::invalid(format!("{field}: {why}"))
 }
 
@@ -139,6 +140,8 @@ pub(super) fn parse(
         soak: duration("soak", put.soak.as_deref().unwrap_or("0s"), 0)?,
         notify: secret("notify", put.notify)?,
         local,
+        previews: put.previews.map(|one| previews::parse(state, caller, id, one)).transpose()?,
+        preview_of: None,
         put_by: caller.name().to_owned(),
         ceiling: ceiling(caller, &id.project),
     })

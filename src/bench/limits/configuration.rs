@@ -9,8 +9,8 @@ use crate::model::configuration::TemplateSource;
 use crate::model::constraint::Constraint;
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::limits::{
-    APPLIED_PATTERNS_MAX, LAYER_RESERVATIONS_MAX, POLICIES_MAX, POLICY_ITEMS_MAX, STEPS_MAX,
-    VARIABLE_VALUE_BYTES_MAX,
+    APPLIED_PATTERNS_MAX, COPIED_VARIABLES_MAX, LAYER_RESERVATIONS_MAX, POLICIES_MAX,
+    POLICY_ITEMS_MAX, STEPS_MAX, VARIABLE_VALUE_BYTES_MAX,
 };
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::policy::{Policy, PolicyCheck, PolicyRule};
@@ -75,6 +75,13 @@ pub(super) const CASES: &[Case] = &[
     case("delete 10,000 jobs and 100,000 variables", |cluster| {
         readers(cluster);
         vec![project(ProjectChange::Delete { cascade: true })]
+    }),
+    case("copy a template with 2,000 variables", |cluster| {
+        let count = cluster.size(COPIED_VARIABLES_MAX);
+        let put = |number: usize| Command::PutVariable { project: parsed(PROJECT), path: parsed(&format!("k{number}")), value: vec![b'x'; 1000], if_index: None };
+        cluster.apply((0..count).map(put));
+        let change = ProjectChange::CreateLike { like: parsed(PROJECT), edit: Box::default(), inactive: false, by: String::new() };
+        vec![Command::ChangeProject { project: parsed("copy"), change }]
     }),
     case("isolate 10,000 jobs", |cluster| {
         readers(cluster);

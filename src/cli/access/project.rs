@@ -63,6 +63,9 @@ enum ProjectVerb {
         /// Place nothing until orch project start
         #[arg(long)]
         inactive: bool,
+        /// Copy this project's settings, budget, variables and policies, but not its secrets
+        #[arg(long, value_name = "PROJECT")]
+        like: Option<ProjectName>,
         #[command(flatten)]
         settings: SettingsFlags,
     },
@@ -145,15 +148,22 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
     let verb =
         |name: &ProjectName, verb| ApiCall::new(Method::POST, ["projects", name.as_str(), verb]);
     match args.verb {
-        ProjectVerb::Create { named, inactive, settings } => {
+        ProjectVerb::Create { named, inactive, like, settings } => {
             let ask = ProjectRequest {
                 name: Some(named.name.to_string()),
                 inactive,
+                like: like.as_ref().map(ToString::to_string),
                 ..settings.request()
             };
             let row: ProjectRow =
                 client.json(ApiCall::new(Method::POST, ["projects"]).json(&ask)?).await?;
             changed(&row, context, format!("created project {}", row.name))?;
+            if let Some(like) = like {
+                note(&format!(
+                    "copied the settings, budget, variables and policies of {like}; secrets are \
+                     not copied, see: orch secret ls -p {like}"
+                ));
+            }
         }
         ProjectVerb::Ls => {
             let query = List { consistency: context.consistency, ..List::default() };

@@ -22,3 +22,13 @@ pub const SOURCE_DURATION_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 pub const SOURCE_DIFFS_MAX: usize = 4;
 /// Writes of a sync in one command. Internal.
 pub const SYNC_WRITES_MAX: usize = 128;
+/// `--preview-limit` of a source. Each preview counts as a source of the cluster.
+pub const PREVIEWS_MAX: u32 = 100;
+/// Branches that match `--previews`; further ones get no preview.
+pub const PREVIEW_BRANCHES_MAX: usize = 1000;
+/// Bytes of the name of a branch with a preview.
+pub const PREVIEW_BRANCH_BYTES_MAX: usize = 200;
+/// Variables of a project that is a template.
+pub const COPIED_VARIABLES_MAX: usize = 2000;
+/// Bytes of the variables and policies of a template together.
+pub const COPIED_BYTES_MAX: usize = 2 << 20;

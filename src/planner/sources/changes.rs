@@ -55,6 +55,7 @@ pub fn changes(
     let still_waits = source.blocked && gone.iter().any(|(key, item)| item.orphaned && exists(key));
     let is_confirmed = source.request.as_ref().is_some_and(|request| request.prune);
     let blocked = source.spec.prune
+        && source.spec.preview_of.is_none()
         && !is_confirmed
         && (still_waits || is_too_much(true) || is_too_much(false));
     let prunes = is_confirmed || (source.spec.prune && !blocked);

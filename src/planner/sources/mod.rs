@@ -4,9 +4,11 @@
 mod changes;
 mod health;
 mod next;
+mod previews;
 #[cfg(test)]
 mod tests;
 
 pub use self::changes::{SyncChanges, changes};
 pub use self::health::{SourceHealth, health, health_step, job_health};
 pub use self::next::{NextSync, is_repeated_failure, next_sync, observation, soaked_commit};
+pub use self::previews::{branches_step, next_preview_step, preview_head, ref_names};

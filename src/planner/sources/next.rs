@@ -91,7 +91,7 @@ pub fn soaked_commit(
 }
 
 /// Whether two errors differ at most in numbers, such as ports, times and IDs of requests.
-fn is_alike(one: &str, other: &str) -> bool {
+pub(super) fn is_alike(one: &str, other: &str) -> bool {
     fn words(text: &str) -> impl Iterator<Item = &str> {
         text.split(' ').filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
     }

@@ -154,6 +154,9 @@ impl ApplyContext<'_> {
                 "project {name} exists already; change it: orch project set {name}"
             )),
             ProjectChange::Create { edit, inactive, by } => self.create(name, edit, *inactive, by),
+            ProjectChange::CreateLike { like, edit, inactive, by } => {
+                self.create_like(name, like, edit, *inactive, by)
+            }
             ProjectChange::Set(edit) => self.set(known?, edit),
             ProjectChange::Start => self.start(known?),
             ProjectChange::Pause { stop } => self.pause_project(known?, *stop),
@@ -192,7 +195,7 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    fn apply_edit(
+    pub(super) fn apply_edit(
         &self,
         old: &ProjectSettings,
         edit: &SettingsPatch,

@@ -5,6 +5,7 @@
 
 mod admission;
 mod lifecycle;
+mod like;
 mod backup;
 mod shares;
 mod table;
@@ -17,6 +18,7 @@ pub use self::shares::{GuaranteeCoverage, PlacementBlock};
 pub(crate) use self::table::ProjectRow;
 pub use self::table::{Memberships, NodeExclusion, ProjectTable};
 use super::ownership::NameAction;
+use crate::model::name::ProjectName;
 use crate::model::ownership::ClusterName;
 use crate::model::project::SettingsPatch;
 
@@ -57,4 +59,6 @@ pub enum ProjectChange {
     },
     /// Claims, releases or shares one of its names.
     Name { name: ClusterName, action: NameAction },
+    /// Creates it from a template, whose settings `edit` changes.
+    CreateLike { like: ProjectName, edit: Box<SettingsPatch>, inactive: bool, by: String },
 }

@@ -45,6 +45,8 @@ impl ApplyContext<'_> {
             (None, SourceAction::Put(_)) => Source::default(),
             (None, _) => return Err(Rejected::not_found("source", id)),
         };
+        self.work.add_each(source.branches.len(), cost::LOOKUP);
+        source.prepare_previews(id, action)?;
         match action {
             SourceAction::Step(fence, step) => return self.sync_step(id, source, *fence, step),
             SourceAction::Put(spec) => self.put_source(id, &mut source, spec)?,
@@ -127,7 +129,7 @@ impl ApplyContext<'_> {
         source.next_epoch(self.stamp.index);
     }
 
-    fn put_source(
+    pub(super) fn put_source(
         &mut self,
         id: &SourceId,
         source: &mut Source,

@@ -6,6 +6,7 @@
 
 mod change;
 mod drift;
+mod previews;
 mod sync;
 mod table;
 mod write;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::previews::PreviewStep;
 pub use self::table::{Source, SourceTable};
 pub use self::write::{ItemContent, ItemWrite, WriteAction};
 use super::Command;
@@ -66,7 +68,10 @@ pub struct SyncFence {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncStep {
     /// The result of a poll. Without a head, the known one stays.
-    Observe { head: Option<String>, error: Option<String> },
+    Observe {
+        head: Option<String>,
+        error: Option<String>,
+    },
     /// Ends a request without a sync.
     Decline(String),
     /// Adds the next sync, or ends the running one.
@@ -75,6 +80,7 @@ pub enum SyncStep {
     Write(u64, Vec<ItemWrite>),
     /// Whether the applied commit with this ID is healthy.
     Health(String, bool),
+    Preview(PreviewStep),
 }
 
 impl SourceAction {

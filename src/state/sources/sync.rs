@@ -20,7 +20,7 @@ impl ApplyContext<'_> {
         let now = self.stamp.at;
         let running = source.running().map(|one| one.number).filter(|_| fence.term == source.term);
         let is_valid = match step {
-            SyncStep::Observe { .. } | SyncStep::Decline(_) => true,
+            SyncStep::Observe { .. } | SyncStep::Decline(_) | SyncStep::Preview(_) => true,
             SyncStep::Record(record) if record.number == source.last_sync() + 1 => {
                 (source.request.is_some() || source.is_automatic(now))
                     && [source.target(), source.synced()].contains(&Some(record.commit.id.as_str()))
@@ -34,6 +34,7 @@ impl ApplyContext<'_> {
         }
         source.term = fence.term;
         match step {
+            SyncStep::Preview(step) => return self.preview_step(id, source, step),
             SyncStep::Write(_, writes) => return self.write_items(id, source.current, writes),
             SyncStep::Observe { head, error } => {
                 self.observe(id, &mut source, head.as_ref(), error.as_ref())

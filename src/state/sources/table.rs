@@ -1,5 +1,6 @@
 //! The table of sources.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -7,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::certificate::RawBytes;
 use crate::model::name::{ProjectName, SourceName};
+use crate::model::preview::PreviewBranch;
 use crate::model::source::{
     AppliedCommit, ItemKey, OwnedItem, SourceCommit, SourceId, SourceReport, SourceSpec,
     SourceSuspension, SyncRecord, SyncRequest, SyncState,
@@ -47,6 +49,10 @@ pub struct Source {
     pub complete: bool,
     /// Whether pruning waits for a confirmation.
     pub blocked: bool,
+    /// Those that match its pattern of previews.
+    pub branches: Arc<BTreeMap<String, PreviewBranch>>,
+    /// Why they are outdated or incomplete.
+    pub branches_error: Option<String>,
     /// The last sync of the target, if it has failed.
     pub failure: Option<Arc<SyncRecord>>,
     /// Oldest first, like `history` and `reports`.
@@ -198,7 +204,9 @@ impl Table for SourceTable {
             let source = Arc::make_mut(source);
             let until = source.suspension.iter_mut().map(|one| &mut one.until);
             let since = source.applied.iter_mut().map(|one| &mut one.healthy_since);
-            until.chain(since).flatten().for_each(|time| *time = time.shifted(by));
+            let previews =
+                Arc::make_mut(&mut source.branches).values_mut().map(|one| &mut one.since);
+            until.chain(since).chain(previews).flatten().for_each(|time| *time = time.shifted(by));
         });
     }
 
@@ -235,6 +243,11 @@ impl Table for SourceTable {
         let known = self.clone();
         self.remove_project(project);
         for (id, saved) in backup.sources.of(project) {
+            // The source of a preview that has ended would delete the project again.
+            let origin = known.get(id).and_then(|one| one.spec.preview_of.as_ref());
+            if saved.spec.preview_of.is_some() && origin.is_none() {
+                continue;
+            }
             self.all.insert(id.clone(), saved.clone());
             self.edit(id, |source| source.restore(known.get(id), true));
         }

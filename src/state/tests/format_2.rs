@@ -125,6 +125,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         super::alerts::changes(1).remove(0),
         super::pools::changes(1).remove(0),
         super::sources::changes(1).remove(0),
+        super::previews::create_like(),
     ]
 }
 

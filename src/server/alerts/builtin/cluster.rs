@@ -64,7 +64,10 @@ pub(super) fn server_down(name: &ServerName) -> Condition {
 pub(super) fn failing_sources(input: &RuleInput) -> Vec<Condition> {
     let mut found = Vec::new();
     for (id, source) in input.state.sources().all() {
-        if source.is_suspended(input.now) || input.state.inactive_block(&id.project).is_some() {
+        if source.is_suspended(input.now)
+            || source.spec.preview_of.is_some()
+            || input.state.inactive_block(&id.project).is_some()
+        {
             continue;
         }
         let what = if source.error.is_some() {

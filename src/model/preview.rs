@@ -1,0 +1,143 @@
+//! Previews: a project for each matching branch of a source, with a source of its own.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::access::Role;
+use super::expose::{HostError, HostPattern, ServicePort};
+use super::job::JobSpec;
+use super::name::{NameError, ProjectName};
+use super::project::SettingsPatch;
+use super::quota::{Measure, Quota};
+use super::source::{SourceId, SourceSpec};
+use super::time::{Millis, Timestamp};
+
+pub const BRANCH_PREFIX: &str = "refs/heads/";
+pub const DEFAULT_DOMAIN: &str = "localhost";
+const DEFAULT_QUOTA: [(Measure, u64); 4] = [
+    (Measure::Cpu, 2000),
+    (Measure::Memory, 4 << 30),
+    (Measure::Replicas, 20),
+    (Measure::Jobs, 20),
+];
+
+/// Which branches get a preview, and what that is like.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviewSpec {
+    /// A pattern in which `*` is any text.
+    pub branches: String,
+    pub like: ProjectName,
+    pub max: Quota,
+    pub lifetime: Millis,
+    pub limit: u32,
+    pub domain: String,
+}
+
+/// Marks the source of a preview, and with it the project that may be deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviewOrigin {
+    pub parent: SourceId,
+    pub branch: String,
+    pub domain: String,
+}
+
+/// A matching branch. It outlives its preview, so that only a new commit starts another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviewBranch {
+    pub project: ProjectName,
+    pub commit: String,
+    /// The start of its lifetime; none until this commit has a preview.
+    pub since: Option<Timestamp>,
+    /// Why its project could not be created.
+    pub error: Option<String>,
+}
+
+impl PreviewSpec {
+    /// How the settings of a preview differ from those of a template with this maximum.
+    pub fn settings(&self, template: &Quota, description: String) -> SettingsPatch {
+        let lower = DEFAULT_QUOTA.map(|(of, max)| (of, max.min(template.get(of).unwrap_or(max))));
+        let max = lower.into_iter().chain(self.max.amounts());
+        SettingsPatch {
+            description: Some(description),
+            isolate: Some(true),
+            guaranteed: Measure::ALL.iter().map(|measure| (*measure, None)).collect(),
+            max: max.map(|(measure, amount)| (measure, Some(amount))).collect(),
+            ..SettingsPatch::default()
+        }
+    }
+}
+
+impl SourceSpec {
+    /// The settings of the preview of a branch; none if it has no previews.
+    pub fn for_preview(&self, id: &SourceId, branch: &str) -> Option<Self> {
+        let domain = self.previews.as_ref()?.domain.clone();
+        let mut spec = Self {
+            reference: format!("{BRANCH_PREFIX}{branch}"),
+            prune: true,
+            manual: false,
+            after: None,
+            soak: Millis(0),
+            previews: None,
+            preview_of: Some(PreviewOrigin { parent: id.clone(), branch: branch.into(), domain }),
+            ..self.clone()
+        };
+        spec.ceiling.retain(|rule| Role::Developer.allows(rule.permission));
+        Some(spec)
+    }
+
+    /// The project that has the secrets `credentials` and `notify`.
+    pub fn secrets_project(&self, id: &SourceId) -> ProjectName {
+        self.preview_of.as_ref().map_or(id, |origin| &origin.parent).project.clone()
+    }
+}
+
+fn slug(text: &str, max: usize) -> String {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let mut slug = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
+    slug.truncate(max);
+    slug.trim_end_matches('-').to_owned()
+}
+
+/// At most 40 characters, so that host names fit. The hash tells `pr/a-b` from `pr/a/b`.
+///
+/// # Errors
+/// None occur: it begins like the source's project.
+pub fn project_name(id: &SourceId, branch: &str) -> Result<ProjectName, NameError> {
+    let start = slug(&format!("{}-{branch}", slug(id.project.as_str(), 16)), 31);
+    format!("{start}-{:08x}", xxh3_64(format!("{id}/{branch}").as_bytes()) >> 32).parse()
+}
+
+/// Gives a job host names and ports of its own, so that it takes no traffic of another project.
+///
+/// # Errors
+/// The domain is not valid.
+pub fn separate_routes(job: &mut JobSpec, domain: &str) -> Result<(), HostError> {
+    let own = format!("{}.{domain}", job.project);
+    let renamed = |host: &str| match slug(host.split('.').next().unwrap_or_default(), 22).as_str() {
+        "" => own.parse::<HostPattern>(),
+        label => format!("{label}-{own}").parse(),
+    };
+    for exposed in job.expose.values_mut() {
+        exposed.port = exposed.port.map(|_| ServicePort::Chosen(0));
+        if !exposed.is_routed_by_name() {
+            continue;
+        }
+        for host in std::mem::take(&mut exposed.hosts) {
+            let host = renamed(host.as_str())?;
+            if !exposed.hosts.contains(&host) {
+                exposed.hosts.push(host);
+            }
+        }
+        if exposed.hosts.is_empty() {
+            exposed.hosts.push(renamed("")?);
+        }
+        exposed.rules.redirect_from.clear();
+        exposed.rules.without_acme |= domain == DEFAULT_DOMAIN && exposed.acme_hosts().count() > 0;
+    }
+    for port in job.tasks.iter_mut().flat_map(|task| &mut task.ports) {
+        if port.container.is_some() {
+            port.host = None;
+        }
+    }
+    Ok(())
+}
