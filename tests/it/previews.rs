@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use crate::support::git_server::{GitFault, GitServer};
 use crate::support::{Cluster, SHORT, wait_until};
 
-const WEB: &str = "job: web\nimage: web:1\nreplicas: 1\nlabels: { team: a }\nports: ['80:80']\n\
-                   expose: { host: www.example.org }\n";
+const WEB: &str = "job: web\nimage: web:1\nreplicas: 1\nlabels: { team: a }\nports: { http: 80 }\n\
+                   expose: { http: { host: www.example.org } }\n";
 
 #[test]
 fn a_branch_runs_within_its_template_until_it_is_deleted() {
@@ -32,20 +32,20 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
     git.commit("Start", &[("web.yaml", WEB), ("vars.yaml", "variables: { db: real-db }")]);
     git.git(&["checkout", "-q", "-b", "pr/1"]);
     git.commit("Relax", &[("policy.yaml", "policy: base\nrules: [ { labels: [other] } ]\n")]);
-    let previews = json!({ "branches": "pr/*", "like": "base", "domain": "pr.example.org" });
-    let put = json!({
-        "git": git.url, "ref": "main", "every": "1s", "credentials": "login", "previews": previews,
-    });
+    let put = json!({ "git": git.url, "previews": { "branches": "pr/*" } });
     let token = json!({ "name": "ci", "role": "admin", "project": "shop" });
     let token = http.json("POST", "/v1/tokens", &token).ok().value();
     let member = http.with_token(token["secret"].as_str());
     let refused = member.json("PUT", "/v1/sources/git?project=shop", &put).text();
     assert!(refused.contains("write:project"), "{refused}");
-    http.json("PUT", "/v1/sources/git?project=shop", &put).ok();
+    let flags = "--ref main --every 1s --credentials login --previews pr/* --preview-like base \
+                 --preview-domain pr.example.org";
+    orch(&format!("source put git -p shop --git {} {flags}", git.url)).ok();
 
     let status = until("/previews/0/state", "synced");
     let project = status["previews"][0]["project"].as_str().unwrap();
     assert_eq!(status["previews"][0]["hosts"], json!([format!("www-{project}.pr.example.org")]));
+    orch("source status shop/git").ok().says(&["pr/1", project]);
     let path = format!("/v1/projects/{project}");
     let row = http.get(&path).ok().value();
     let max = ["cpu", "gpu", "replicas"].map(|measure| row["quota"][measure]["max"].as_f64());

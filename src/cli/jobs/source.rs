@@ -1,5 +1,6 @@
 //! `orch source`: Git repositories whose files say what a project runs.
 
+mod previews;
 mod put;
 pub(crate) mod show;
 mod wait;
@@ -84,7 +85,7 @@ enum SourceVerb {
         #[arg(long)]
         remove: bool,
     },
-    /// Remove a source; its jobs keep running
+    /// Remove a source with its previews; its jobs keep running
     Rm(SourceRef),
 }
 

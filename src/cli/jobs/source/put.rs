@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use reqwest::Method;
 
+use super::previews::PreviewArgs;
 use super::wait::{SyncWait, SyncWaitFlags};
 use super::{SourceRef, duration_text, request};
 use crate::context::Context;
@@ -60,6 +61,8 @@ pub(super) struct PutSourceArgs {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
+    previews: PreviewArgs,
+    #[command(flatten)]
     wait: SyncWaitFlags,
 }
 
@@ -79,6 +82,7 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
         soak: args.soak.map(duration_text),
         notify: args.notify,
         local: args.local,
+        previews: args.previews.settings(),
     };
     let old = match context.client.json::<SourceStatus>(request(Method::GET, &id, None)).await {
         Err(failure) if failure.retryable => return Err(failure),
@@ -108,6 +112,7 @@ fn dropped_flags(old: &PutSource, new: &PutSource) -> Vec<&'static str> {
             ("--signed-by", put.signed_by.is_some()),
             ("--after", put.after.is_some()),
             ("--notify", put.notify.is_some()),
+            ("--previews", put.previews.is_some()),
         ]
     };
     let pairs = flags(old).into_iter().zip(flags(new));

@@ -1,6 +1,6 @@
 //! `orch source ls`, `status` and `diff`, and the sources in `orch status`.
 
-use super::read;
+use super::{previews, read};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -56,7 +56,7 @@ pub(crate) async fn overview(project: Option<String>, context: &Context) -> Stri
 }
 
 /// A table after a blank line; nothing without rows.
-fn section(headers: &[&str], rows: Vec<Vec<Cell>>, output: &Output) -> String {
+pub(super) fn section(headers: &[&str], rows: Vec<Vec<Cell>>, output: &Output) -> String {
     if rows.is_empty() { String::new() } else { format!("\n{}\n", output.table(headers, rows)) }
 }
 
@@ -95,6 +95,7 @@ pub(super) async fn status(id: &SourceId, context: &Context) -> Result<(), Failu
 
 fn settings(status: &SourceStatus) -> String {
     let put = &status.settings;
+    let branches = put.previews.as_ref().map(|one| one.branches.clone());
     let values = [
         ("ref", &put.r#ref),
         ("path", &put.path),
@@ -103,6 +104,8 @@ fn settings(status: &SourceStatus) -> String {
         ("soak", &put.soak),
         ("credentials", &put.credentials),
         ("notify", &put.notify),
+        ("previews", &branches),
+        ("preview of", &status.preview_of),
     ];
     let switches = [
         (", prune", put.prune),
@@ -139,6 +142,7 @@ fn describe(status: &SourceStatus, output: &Output) -> String {
     }
     let warnings = status.history.iter().take(1).flat_map(|sync| &sync.warnings);
     text.extend(warnings.map(|warning| format!("warning: {}\n", printable(warning))));
+    text.push_str(&previews::describe(status, output));
 
     let (fine, notable): (Vec<&SourceItemRow>, Vec<&SourceItemRow>) =
         status.items.iter().partition(|item| {

@@ -7,7 +7,7 @@
   import { Resource } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
   import { resume, rollback, suspend, sync } from '../lib/sources';
-  import { age, count, jobPath, localTimes, shortCommit } from '../lib/words';
+  import { age, count, jobPath, localTimes, shortCommit, sourcePath } from '../lib/words';
   import ActionButton from '../parts/ActionButton.svelte';
   import Commands from '../parts/Commands.svelte';
   import Commit from '../parts/Commit.svelte';
@@ -17,6 +17,7 @@
   import Table from '../parts/Table.svelte';
 
   type Item = Schemas['SourceItemRow'];
+  type Preview = Schemas['PreviewRow'];
 
   const POLL_MS = 2_000;
 
@@ -90,6 +91,7 @@
               prune && 'prunes',
               signed_by && 'signed commits only',
               after && `after ${soak} in ${after}`,
+              status.preview_of && `preview of ${status.preview_of}`,
             ]
               .filter(Boolean)
               .join(', ')}
@@ -132,6 +134,35 @@
           </td>
         {/snippet}
       </Table>
+      {#if status.settings.previews}
+        <h2>Previews</h2>
+        {#if status.previews_error}<p class="callout">{status.previews_error}</p>{/if}
+        <Table
+          label="Previews"
+          rows={status.previews}
+          id={(row: Preview) => row.branch}
+          empty="No branch matches {status.settings.previews.branches}."
+          columns={[
+            { title: 'Branch', value: (row) => row.branch },
+            { title: 'State', value: (row) => row.state },
+            { title: 'Host names', wide: true },
+            { title: 'Expires', wide: true },
+            { title: 'Message', wide: true },
+          ]}
+        >
+          {#snippet cells(row: Preview)}
+            <td>
+              {#if row.expires_at}
+                <a href={sourcePath({ project: row.project, name })}>{row.branch}</a>
+              {:else}{row.branch}{/if}
+            </td>
+            <td><State word={row.state} /></td>
+            <td class="wide">{row.hosts.join(', ') || '–'}</td>
+            <td class="wide">{localTimes(row.expires_at ?? '–')}</td>
+            <td class="rest wide">{localTimes(row.message)}</td>
+          {/snippet}
+        </Table>
+      {/if}
       <h2>History</h2>
       {#each status.history as row (row.number)}
         {@const more = row.changed - row.changes.length}
