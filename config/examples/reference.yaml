@@ -286,6 +286,7 @@ trigger:                       # what starts runs, beside people; or a list
   # until: 2030-12-31          # no run after it
   # event: completed           # of job: load; or failed, deployed
   # variable: settings/size    # when it is written
+  # push: shop                 # for each new commit that this source applies
   # webhook: true              # by programs: orch runs hook nightly
   splay: 5m                    # up to this much later, always the same for a job [0s]
   missed: one                  # runs for times at which no server was up: one, none, all [one]
@@ -347,6 +348,7 @@ steps:                         # a step has every key of a task, and these
       cache: { image: "redis:7", healthcheck: { command: [redis-cli, ping] } }
   prune:
     image: busybox:1.37
+    checkout: false            # true: with the files of the run's commit [false]
     warm: true                 # in the container of an earlier step with the same settings [false]
     run: $ORCH_ASK keep "How many days?"
     questions:                 # what it may ask while it runs [nothing]

@@ -138,7 +138,9 @@ pub(super) fn check_rollback(caller: &Caller, state: &State, to: &JobSpec) -> Re
     let takes: BTreeSet<_> = now.into_iter().flat_map(|now| now.secrets()).collect();
     let more = state.powers(to).into_iter().filter(|power| !power.is_covered_by(&has));
     let gains_identity = to.has_identity() && !now.is_some_and(|now| now.has_identity());
+    let had_checkout = now.is_some_and(|now| now.has_checkout());
     check_powers(caller, to, more)
+        .and_then(|()| if had_checkout { Ok(()) } else { check_checkout(caller, to) })
         .and_then(
             |()| if gains_identity { check_identity(caller, state, &to.id()) } else { Ok(()) },
         )
@@ -198,7 +200,17 @@ fn check_secrets_and_identity(
     job: &JobSpec,
 ) -> Result<(), Problem> {
     check_secrets(caller, job, job.secrets())?;
+    check_checkout(caller, job)?;
     if job.has_identity() { check_identity(caller, state, &job.id()) } else { Ok(()) }
+}
+
+/// A checkout uses the credentials of a source. Which ones is known only when a run starts.
+fn check_checkout(caller: &Caller, job: &JobSpec) -> Result<(), Problem> {
+    if !job.has_checkout() {
+        return Ok(());
+    }
+    let checked = caller.needs(Permission::new(Use, Secret), Some(&job.project));
+    checked.map_err(with_cause(|| format!("job {} reads repositories (checkout)", job.id())))
 }
 
 fn check_secrets<'n>(
@@ -218,4 +230,25 @@ pub(super) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Res
     let what = format!("job {job}: its identity has");
     let bound = state.roles().of_subject(&Subject::Job(job.clone()));
     bound.iter().try_for_each(|granted| caller.needs_granted(granted, &what))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobfile::{Format, read};
+    use crate::model::access::ApiToken;
+
+    #[test]
+    fn a_checkout_needs_the_use_of_secrets() {
+        for (role, checkout, is_allowed) in
+            [("viewer", false, true), ("viewer", true, false), ("developer", true, true)]
+        {
+            let text = format!("job: a\nsteps: {{ it: {{ image: x, checkout: {checkout} }} }}");
+            let jobs = read(&text, Format::Yaml).unwrap();
+            let token =
+                ApiToken { role: role.parse().ok(), ..ApiToken::named("ci".parse().unwrap()) };
+            let caller = Caller::internal(Some(token), Vec::new());
+            assert_eq!(check_jobs(&caller, &State::default(), Read, &jobs).is_ok(), is_allowed);
+        }
+    }
 }

@@ -152,6 +152,8 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("steps", "cache", Harmless),
     ("steps.cache", "for", Harmless),
     ("steps", "services questions", Harmless),
+    ("steps", "checkout", Bounded("sources of the project, with `use:secret` for all names")),
+    ("trigger", "push", Bounded("sources of the project")),
     ("steps", "warm", Bounded("containers of the project's steps with the same secrets")),
     ("steps.questions", "type default timeout", Harmless),
     ("steps.concurrency", "group max", Harmless),

@@ -119,6 +119,7 @@ pub(super) const STEP: &[Key] = &[
     ),
     key("when", "a condition; the step is skipped if it does not hold"),
     key("run", "a script for /bin/sh -e, instead of command"),
+    key("checkout", "true: the files of the run's commit are in its working directory"),
     key("warm", "true: runs in the container of an earlier step with the same settings"),
     key("services", "tasks that run beside it, by name; it starts when they are healthy"),
     key("questions", "what it may ask with $ORCH_ASK while it runs, by name"),
@@ -175,6 +176,7 @@ pub(super) const TRIGGER: &[Key] = &[
         "the path of a variable that is written: of the job, its project or the cluster",
     ),
     key("webhook", "true: programs start it; orch runs hook JOB prints the address and the secret"),
+    key("push", "a source of the project; each new commit that it applies starts a run"),
     key("pause_after", "pause it after this many failed runs in a row [default: never]"),
     key("inputs", "values for inputs; expressions can read trigger"),
     key(

@@ -1,4 +1,4 @@
-//! Reads `services`, `warm` and `questions` of a step.
+//! Reads `services`, `warm`, `checkout` and `questions` of a step.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,10 @@ use crate::task;
 use crate::workflow::{is_name, read_enum, value};
 
 /// The keys of a step that this file reads.
-pub(super) const KEYS: [&str; 3] = ["services", "warm", "questions"];
+pub(super) const KEYS: [&str; 4] = ["services", "warm", "checkout", "questions"];
+/// The default `working_dir` of a container with `checkout`. That of most images is `/`, where a
+/// repository's `bin` or `lib` would replace the image's.
+const CHECKOUT_DIR: &str = "/workspace";
 
 /// Keys of a question.
 pub(super) const QUESTION: &[Key] = &[
@@ -43,6 +46,12 @@ pub(super) fn tasks(
 ) -> Vec<TaskSpec> {
     if let Some(item) = fields.get("questions") {
         own.options.step.questions = questions(&item, report);
+    }
+    if fields.get("checkout").and_then(|item| item.boolean(report)) == Some(true) {
+        own.options.step.checkout = true;
+        if own.image().is_some() {
+            own.working_dir.get_or_insert_with(|| CHECKOUT_DIR.to_owned());
+        }
     }
     if let Some(item) = fields.get("warm").filter(|item| item.boolean(report) == Some(true)) {
         own.options.step.warm = true;
@@ -182,6 +191,7 @@ mod tests {
             "warm: true",
             "networks: { n: { scope: cluster } }",
             "networks: { n: { scope: cluster } }, services: { db: { image: b } }",
+            "checkout: true",
             "services: { db: { image: b }, cache: { image: c, command: [x] } }",
             "questions: { a: {}, b: { type: number, default: 3, timeout: 1m }, c: { default: '' } }",
         ] {

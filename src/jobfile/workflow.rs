@@ -239,6 +239,11 @@ fn triggers(
         {
             item.invalid(report, "is a second webhook, but a job has one address; remove it");
         }
+        if matches!(new.on, TriggerEvent::Push(_))
+            && triggers.iter().any(|known| known.on == new.on)
+        {
+            item.invalid(report, "would start a second run for each commit; remove it");
+        }
         triggers.push(new);
     }
     triggers
@@ -250,7 +255,7 @@ fn trigger(
     context: &JobContext<'_>,
     report: &mut Diagnostics,
 ) -> Option<Trigger> {
-    const KINDS: [&str; 5] = ["cron", "every", "event", "variable", "webhook"];
+    const KINDS: [&str; 6] = ["cron", "every", "event", "variable", "webhook", "push"];
     let fields = item.fields(report, "a map, for example { cron: \"30 2 * * *\" }")?;
     fields.check_keys(report, keys::TRIGGER, &[]);
     let Some(kind) = fields.one_of(report, &KINDS) else {
@@ -286,6 +291,8 @@ fn trigger(
             job.invalid(report, "would start it again and again: it starts that job itself");
         }
         TriggerEvent::Job { job: name, event: event? }
+    } else if let Some(item) = fields.get("push") {
+        TriggerEvent::Push(item.parsed(report, "the name of a source")?)
     } else if let Some(item) = fields.get("variable") {
         let path = VariablePath::try_from(item.text(report, "the path of a variable")?);
         TriggerEvent::Variable(path.map_err(|error| item.invalid(report, error.to_string())).ok()?)

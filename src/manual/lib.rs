@@ -56,6 +56,7 @@ pub const PAGES: &[Page] = pages![
     "workflows"
     "step-cache"
     "steps"
+    "pipelines"
     "budgets"
     "configuration"
     "secrets"

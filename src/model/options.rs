@@ -253,6 +253,7 @@ impl TaskOptions {
             (!further_addresses.is_empty(), "port with several addresses", 3),
             (step.service, "services", 3),
             (step.warm, "warm", 3),
+            (step.checkout, "checkout", 3),
             (!step.questions.is_empty(), "questions", 3),
             (networks.values().any(|network| network.cluster), "scope: cluster", 3),
             (!fetch.is_empty(), "fetch", 3),

@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::name::{JobId, JobName, NameError, PolicyName, ProjectName, SourceName};
 use super::preview::{PreviewOrigin, PreviewSpec};
 use super::role::RoleRule;
+use super::run::RunId;
 use super::secret::SecretName;
 use super::time::{Millis, Timestamp};
 use super::variable::VariablePath;
+use super::workflow::DeployedValues;
 
 /// A source in its project.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -149,6 +151,8 @@ pub struct OwnedItem {
     pub reverted: Option<String>,
     /// It is no longer in the repository, and was not pruned.
     pub orphaned: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployed: Option<Arc<DeployedValues>>,
 }
 
 /// Why a commit is refused.
@@ -273,6 +277,9 @@ pub enum SourceEvent {
     Healthy,
     Reverted,
     Drifted,
+    RunSucceeded,
+    RunFailed,
+    RunCancelled,
 }
 
 /// A result that waits for its delivery to the source's webhook.
@@ -281,6 +288,9 @@ pub struct SourceReport {
     /// The index of its event.
     pub index: u64,
     pub event: SourceEvent,
+    /// The run whose result it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunId>,
     pub commit: Arc<SourceCommit>,
     pub message: String,
 }

@@ -6,6 +6,7 @@ mod cache;
 pub mod budget;
 mod fill;
 mod order;
+mod pipeline;
 mod resources;
 mod question;
 mod task_options;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use self::backfill::BackfillPlan;
 pub use self::cache::{CacheKeyPart, CacheMiss, StepCache};
 pub use self::order::StepAncestors;
+pub use self::pipeline::{COMMIT_FIELDS, DeployedValues};
 pub use self::question::{OpenQuestion, QuestionSpec, StepAnswer, StepQuestion};
 pub use self::resources::parse_cores;
 pub use self::task_options::StepTaskOptions;
@@ -576,6 +578,7 @@ impl Workflow {
         let mut needs = self.steps.iter().flat_map(|step| &step.needs);
         self.cleanup_timeout.is_some()
             || self.budgets.is_some()
+            || self.push_sources().next().is_some()
             || self.steps.iter().any(Step::has_newer_expressions)
             || (self.reads_time || self.concurrency.is_some() || !self.outputs.is_empty())
             || self.steps.iter().any(|step| step.allow_failure || step.repeats_job())

@@ -167,7 +167,7 @@ impl Server {
         AuditExports { config, data_dir: &data_dir, env, metrics: &metrics, gauges: &gauges }
             .start(&supervisor)
             .map_err(NodeError::Audit)?;
-        let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
+        let files = server::ArtifactStore::start(vault.clone(), &data_dir, &supervisor);
         supervisor.spawn(server::CacheLookups {
             consensus: consensus.clone(),
             files: files.clone(),

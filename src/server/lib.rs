@@ -35,6 +35,7 @@ pub mod pools;
 pub mod proxy;
 mod runs;
 pub mod secrets;
+mod source_remote;
 mod sources;
 mod traces;
 
@@ -55,5 +56,6 @@ pub use self::proxy::service::{ProxyReports, ProxyService};
 pub use self::queries::{MetricsQueryError, MetricsReader};
 pub use self::runs::cache::CacheLookups;
 pub use self::runs::webhooks::Webhooks;
+pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};

@@ -86,6 +86,7 @@ impl ReportCalls {
         let body = json!({
             "id": report.index, "project": id.project, "source": id.name, "state": state,
             "commit": commit.id, "author": commit.author, "subject": commit.subject,
+            "run": report.run.as_ref().map(ToString::to_string),
             "message": message, "text": format!("source {id} {state}: {message}"),
         });
         let (mut backoff, mut retries) = (Backoff::new(RETRY_DELAY, Duration::MAX), RETRIES);

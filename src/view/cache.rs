@@ -52,5 +52,6 @@ fn name(part: CacheKeyPart) -> &'static str {
         CacheKeyPart::Variables => "variables",
         CacheKeyPart::Secrets => "secrets",
         CacheKeyPart::Artifacts => "incoming artifacts",
+        CacheKeyPart::Commit => "commit",
     }
 }

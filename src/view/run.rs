@@ -37,8 +37,11 @@ pub struct RunRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
-    /// `deployed` or `backfill`.
+    /// `deployed`, `push` or `backfill`.
     pub trigger: String,
+    /// The ID of the Git commit that it is for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     /// The scheduled time that it is for, with the offset of the schedule's zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,

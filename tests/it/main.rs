@@ -44,6 +44,7 @@ mod migrate;
 mod network;
 mod notifications;
 mod partition;
+mod pipeline;
 mod podman;
 mod pools;
 mod previews;

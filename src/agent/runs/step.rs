@@ -21,6 +21,8 @@ use crate::model::run::{StepArtifacts, StepAttempt};
 
 /// The archive for the steps that need this one.
 const ARTIFACTS: &str = "artifacts";
+/// The archive of its run's commit.
+const CHECKOUT: &str = "checkout";
 /// The archive for its next attempt.
 const CHECKPOINT: &str = "checkpoint";
 /// Rounds in which one unreachable server is asked for a checkpoint. Few, since a lost host often
@@ -59,8 +61,9 @@ impl Step {
         mut order: LaunchSpec,
         call: &CancellationToken,
     ) -> Result<(LaunchSpec, Option<String>), RuntimeError> {
+        let checkout = order.spec.options.step.checkout;
         let (prepared, warning) = tokio::select! {
-            prepared = self.prepare() => prepared.map_err(RuntimeError::Failed)?,
+            prepared = self.prepare(checkout) => prepared.map_err(RuntimeError::Failed)?,
             () = call.cancelled() => return Err(RuntimeError::Cancelled),
         };
         let place = match order.spec.runtime {
@@ -75,7 +78,7 @@ impl Step {
         Ok((order, warning))
     }
 
-    async fn prepare(&self) -> Result<(StepInputs, Option<String>), String> {
+    async fn prepare(&self, checkout: bool) -> Result<(StepInputs, Option<String>), String> {
         let (shared, dir) = (self.shared(), self.dir.clone());
         blocking(self.offload(), move || shared.create(&dir)).await?;
         let warning = self.restore_checkpoint().await?;
@@ -84,6 +87,9 @@ impl Step {
         let mut needed: Vec<_> = required.chain(optional).collect();
         needed.sort_by_key(|(files, _)| files.from);
         let mut inputs = Vec::new();
+        if checkout {
+            inputs.push(self.fetch_checkout().await?);
+        }
         for (files, is_required) in needed {
             inputs.extend(self.fetch_artifacts(files, is_required).await?);
         }
@@ -92,6 +98,25 @@ impl Step {
             blocking(self.offload(), move || merge::merge(inputs, &to)).await?;
         }
         Ok((StepInputs { shared: self.shared().0, files }, warning))
+    }
+
+    /// The files of the commit. They are from no step, so that all artifacts may replace them.
+    async fn fetch_checkout(&self) -> Result<MergeInput, String> {
+        let archive = temporary_file(&self.dir)?.into_temp_path();
+        // All steps ask the same server first, which fetches the commit once.
+        let (from, by) = (AllocId::default(), self.key.alloc);
+        let wanted =
+            DownloadRequest { from, kind: CHECKOUT, by, is_versioned: false, to: &archive };
+        self.transfer.fetch(wanted).await.map_err(|error| {
+            let why = match error {
+                FetchError::Refused(why) => why,
+                FetchError::Unreachable(servers) => describe(&servers),
+                FetchError::Absent | FetchError::Corrupt => "no intact copy; retry the run".into(),
+            };
+            format!("the checkout failed: {why}")
+        })?;
+        let (into, step, replaces) = Default::default();
+        Ok(MergeInput { files: StepArtifacts { from, into, step, replaces }, archive })
     }
 
     async fn fetch_artifacts(

@@ -323,8 +323,14 @@ impl TransferClient {
         let file = Some(v1::KeptFile { alloc: wanted.from.0, kind: wanted.kind.to_owned() });
         let response = client.fetch(v1::FetchRequest { file, for_alloc: wanted.by.0 });
         let mut rest = within(self.timeouts.response, response).await??.into_inner();
-        let first = within(self.timeouts.stall, rest.message()).await??.ok_or_else(incomplete)?;
-        Ok(OpenDownload { first, rest })
+        loop {
+            let first =
+                within(self.timeouts.stall, rest.message()).await??.ok_or_else(incomplete)?;
+            // A server sends empty chunks while it fetches a commit.
+            if first != v1::FilePiece::default() {
+                return Ok(OpenDownload { first, rest });
+            }
+        }
     }
 
     async fn receive(&self, download: OpenDownload, to: &Path) -> Result<(), TransferError> {

@@ -83,6 +83,7 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         reason_code: message.code,
         summary: message.summary,
         trigger: run.trigger.get("kind").map(ToString::to_string).unwrap_or_default(),
+        commit: run.commit().map(|(_, commit)| commit),
         time: run.trigger.get("at_ms").and(run.trigger.get("time")).map(ToString::to_string),
         steps: run.steps.len() as u32,
         steps_ended: run.steps.iter().filter(|step| step.status.ended()).count() as u32,

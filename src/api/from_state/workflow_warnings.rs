@@ -5,6 +5,7 @@ use crate::limits::CHECK_WORK_MS;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::schedule::Schedule;
+use crate::model::source::SourceId;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::budget::COST;
 use crate::model::workflow::{Gate, GateCondition, JobEvent, StepAction, TriggerEvent, Workflow};
@@ -37,6 +38,12 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
         found.push(text.to_owned());
     }
     found.extend(of_steps(state, workflow, &find).take(WARNINGS_SHOWN));
+    for name in workflow.push_sources() {
+        let source = SourceId { project: spec.project.clone(), name: name.clone() };
+        if state.sources().get(&source).is_none() {
+            found.push(format!("trigger.push: there is no source {source} yet; put it"));
+        }
+    }
     found.extend(missing_output(workflow, &find));
     found.extend(of_triggers(workflow, &find).take(WARNINGS_SHOWN));
     found.into_iter().map(|text| format!("job {id}: {text}")).collect()

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use orch_git::{AllowedSigners, Checkout, Credentials, GitError, ObjectId, Remote};
+use orch_git::{AllowedSigners, Checkout, GitError, ObjectId, Remote};
 
 use super::{files, one_line, previews};
 use crate::context::Context;
-use crate::env::egress::Loopback;
 use crate::jobfile::source::VariableDefinition;
 use crate::limits::{MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
 use crate::model::certificate::RawBytes;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem};
 use crate::planner::sources::{preview_head, ref_names, soaked_commit};
+use crate::server::source_remote;
 use crate::state::State;
 use crate::state::sources::{ItemContent, ItemWrite, Source};
 
@@ -86,20 +86,9 @@ impl Repository {
         if let Some((_, remote)) = self.remote.as_ref().filter(|(known, _)| *known == key) {
             return Ok(remote.clone());
         }
-        let mut credentials = None;
-        if let (Some(secret), Some(version)) = (&secret, &key.1) {
-            let value = self.context.vault.open(secret, version).await.map_err(describe)?;
-            credentials =
-                Some(Credentials::parse(&value).map_err(|why| format!("secret {secret}: {why}"))?);
-        }
-        let is_refused = state.ownership().is_active() && !spec.local;
-        let loopback = if is_refused { Loopback::Refused } else { Loopback::Allowed };
-        let mut remote =
-            Remote::new(self.context.consensus.env(), &spec.url, credentials, loopback)
-                .map_err(describe)?;
-        if let Some(pem) = &spec.ca {
-            remote = remote.with_ca(pem).map_err(describe)?;
-        }
+        let remote = source_remote(&self.context.vault, state, &spec.secrets_project(&self.id), spec)
+            .await
+            .map_err(describe)?;
         Ok(self.remote.insert((key, Arc::new(remote))).1.clone())
     }
 

@@ -1,4 +1,4 @@
-//! Writes `services`, `warm` and `questions` of a step.
+//! Writes `services`, `warm`, `checkout` and `questions` of a step.
 
 use serde_json::{Map, Value, json};
 
@@ -13,6 +13,7 @@ pub(super) fn add(map: &mut Map<String, Value>, tasks: &[TaskSpec]) {
         services.iter().map(|one| (one.name.to_string(), Value::Object(task(one, labels(one)))));
     put_unless_empty(map, "services", Value::Object(services.collect()));
     put_unless_empty(map, "warm", json!(own.options.step.warm));
+    put_unless_empty(map, "checkout", json!(own.options.step.checkout));
     let questions = own.options.step.questions.iter().map(|(name, question)| {
         let mut keys = Map::new();
         put(&mut keys, "type", json!(question.kind.as_str()));

@@ -86,6 +86,7 @@ fn trigger(trigger: &Trigger) -> Value {
             put(&mut map, "job", json!(job.as_str()));
         }
         TriggerEvent::Variable(path) => put(&mut map, "variable", json!(path.as_str())),
+        TriggerEvent::Push(source) => put(&mut map, "push", json!(source.as_str())),
         TriggerEvent::Webhook => put(&mut map, "webhook", json!(true)),
     }
     put_unless_empty(&mut map, "inputs", json!(trigger.inputs));

@@ -44,6 +44,8 @@ pub enum CacheKeyPart {
     Secrets,
     /// The content of the artifacts that it gets.
     Artifacts,
+    /// The commit that it checks out.
+    Commit,
 }
 
 /// Why a cached step runs.

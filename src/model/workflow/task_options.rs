@@ -21,6 +21,9 @@ pub struct StepTaskOptions {
     /// It may run in the container of an earlier step.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub warm: bool,
+    /// It gets the files of its run's commit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub checkout: bool,
     /// The questions that it may ask, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub questions: BTreeMap<String, QuestionSpec>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::expression::{Value, text};
-use crate::model::name::JobName;
+use crate::model::name::{JobName, SourceName};
 use crate::model::schedule::Schedule;
 use crate::model::variable::VariablePath;
 
@@ -58,6 +58,8 @@ pub enum TriggerEvent {
     Variable(VariablePath),
     /// A program calls the job's address.
     Webhook,
+    /// A source of the project has applied a new commit.
+    Push(SourceName),
 }
 
 impl TriggerEvent {
@@ -68,6 +70,7 @@ impl TriggerEvent {
             Self::Job { event, .. } => event.as_str(),
             Self::Variable(_) => "variable",
             Self::Webhook => "webhook",
+            Self::Push(_) => "push",
         }
     }
 
@@ -81,6 +84,9 @@ impl TriggerEvent {
             Self::Job { .. } => &["kind", "job", "run", "version", "time", "date"],
             Self::Variable(_) => &["kind", "path", "time", "date"],
             Self::Webhook => &["kind", "body", "time", "date"],
+            Self::Push(_) => {
+                &["kind", "source", "ref", "commit", "author", "subject", "time", "date"]
+            }
         }
     }
 }

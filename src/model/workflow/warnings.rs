@@ -87,6 +87,12 @@ impl Workflow {
             },
             ["run", "number"] => Some(Type::Number),
             ["trigger", "time" | "date"] => Some(Type::Text),
+            ["trigger", field]
+                if super::COMMIT_FIELDS.contains(field)
+                    && self.tasks().any(|spec| spec.has_checkout()) =>
+            {
+                Some(Type::Text)
+            }
             ["trigger", "kind"] => {
                 let mut kinds = vec!["hand", "run"];
                 kinds.extend(self.triggers.iter().map(|trigger| trigger.on.kind()));

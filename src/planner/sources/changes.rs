@@ -4,9 +4,12 @@
 //! a batch job is not started again, and what autoscaling or a workflow has set stays.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::model::dependency::topological_ranks;
+use crate::model::privileges::host_privileges;
 use crate::model::source::{ItemKey, SourceId};
+use crate::model::workflow::StepAction;
 use crate::state::State;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 
@@ -34,6 +37,7 @@ pub fn changes(
         _ => true,
     };
     let mut writes: Vec<_> = wanted.iter().filter(is_due).cloned().collect();
+    writes.iter_mut().for_each(|write| keep_deployed(state, source, wanted, write));
     let ranks = topological_ranks(wanted.iter().filter_map(|write| match &write.action {
         WriteAction::Put(ItemContent::Job(spec)) => Some(&**spec),
         _ => None,
@@ -66,4 +70,30 @@ pub fn changes(
         }
     }
     SyncChanges { writes, blocked }
+}
+
+/// Leaves a job the values that were deployed, as long as a workflow of the commit sets their keys.
+fn keep_deployed(state: &State, source: &Source, wanted: &[ItemWrite], write: &mut ItemWrite) {
+    let deployed = source.items.get(&write.key).and_then(|item| item.deployed.as_ref());
+    let (Some(deployed), WriteAction::Put(ItemContent::Job(spec))) = (deployed, &mut write.action)
+    else {
+        return;
+    };
+    // No step could set them on such a job.
+    if state.access().signer().is_some()
+        && (spec.has_identity() || !host_privileges(spec).is_empty())
+    {
+        return;
+    }
+    let workflows = wanted.iter().filter_map(|other| match &other.action {
+        WriteAction::Put(ItemContent::Job(other)) => other.workflow.as_ref(),
+        _ => None,
+    });
+    for step in workflows.flat_map(|workflow| &workflow.steps) {
+        if let StepAction::Job(step) = &step.action
+            && step.job == spec.name
+        {
+            deployed.restore(Arc::make_mut(spec), step);
+        }
+    }
 }

@@ -268,3 +268,21 @@ fn only_a_soaked_commit_is_taken_and_never_an_older_one() {
     f.push("3", &[A]);
     assert_eq!(health_step(&f.state, &f.id, f.now), None);
 }
+
+#[test]
+fn a_deployed_image_survives_drift_and_changes_of_the_file_while_a_step_sets_it() {
+    let ci =
+        "{ job: ci, trigger: { push: one }, steps: { it: { job: a, set: { image: built } } } }";
+    let image = |fixture: &Fixture| fixture.job("a").spec().tasks[0].image().unwrap().0.to_owned();
+    let mut fixture = Fixture::new(false);
+    fixture.push("c1", &[A, ci]);
+    fixture.end_deployment(false);
+    fixture.scale(5);
+    assert_eq!(fixture.push("c1", &[A, ci]), "a");
+    assert_eq!((image(&fixture).as_str(), fixture.job("a").replicas()), ("built", 1));
+    let idle = ci.replace("push: one", "push: other");
+    fixture.push("c2", &[&A.replace('1', "2"), &idle]);
+    assert_eq!((image(&fixture).as_str(), fixture.job("a").replicas()), ("built", 2));
+    fixture.push("c3", &[A]);
+    assert_eq!(image(&fixture), "x");
+}

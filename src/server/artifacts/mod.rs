@@ -3,6 +3,7 @@
 //!
 //! Start at `service` for the gRPC methods, at `store` for the files on disk.
 
+mod checkout;
 mod peers;
 mod transfer;
 mod reader;
@@ -21,19 +22,23 @@ use crate::consensus::controller::Supervisor;
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
 use crate::rpc::v1::file_copies_server::FileCopiesServer;
 use crate::rpc::v1::files_server::FilesServer;
+use crate::secrets::vault::Vault;
 
 /// The files of steps in the cluster. Clones share them.
 #[derive(Debug, Clone)]
 pub struct ArtifactStore {
     consensus: Consensus,
     store: Arc<LocalFileStore>,
+    vault: Vault,
+    checkouts: Arc<checkout::CheckoutLocks>,
 }
 
 impl ArtifactStore {
     /// Keeps files below the server's data directory, and repairs them.
-    pub fn start(consensus: Consensus, data_dir: &Path, supervisor: &Supervisor) -> Self {
+    pub fn start(vault: Vault, data_dir: &Path, supervisor: &Supervisor) -> Self {
+        let consensus = vault.consensus().clone();
         let store = LocalFileStore::new(data_dir.join("files"), consensus.env());
-        let this = Self { consensus, store: Arc::new(store) };
+        let this = Self { consensus, store: Arc::new(store), vault, checkouts: Arc::default() };
         supervisor.spawn(repair::ArtifactRepair(this.clone()));
         this
     }

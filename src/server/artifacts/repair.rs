@@ -39,7 +39,7 @@ impl Controller for ArtifactRepair {
 
     async fn run(&mut self, _: &RunContext) -> ControllerResult {
         let files = &self.0;
-        let ArtifactStore { consensus, store } = &files;
+        let ArtifactStore { consensus, store, .. } = &files;
         let members = || consensus.members().iter().map(|server| server.id).collect::<Vec<_>>();
         let mut repairer = Repairer { files: files.clone(), unreachable_since: BTreeMap::new() };
         let mut known_members = None;

@@ -7,7 +7,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::ArtifactStore;
 use super::peers::PeerClient;
-use super::store::{ARTIFACTS, FileId};
+use super::store::{ARTIFACTS, CHECKOUT, FileId};
 use super::transfer::{self, ChunkStream, CopySource, Download, ReadSelection, blocking};
 use crate::agents::validate;
 use crate::auth::members::GrpcCaller;
@@ -56,6 +56,9 @@ impl v1::files_server::Files for ArtifactStore {
         let file = first.file.take();
         let file = file.ok_or_else(|| Status::invalid_argument("the first piece names no file"))?;
         let id = FileId::new(self.run_of(AllocId(file.alloc), caller.as_ref()).await?, &file)?;
+        if id.kind == CHECKOUT {
+            return Err(Status::permission_denied("only servers store a checkout"));
+        }
         let header = first.header.take().unwrap_or_default();
         let all = futures::stream::iter([Ok(first)]).chain(rest);
         let all = all.map_ok(|v1::KeepPiece { data, length, .. }| v1::FilePiece {
@@ -78,6 +81,9 @@ impl v1::files_server::Files for ArtifactStore {
         let file = file.ok_or_else(|| Status::invalid_argument("no file is named"))?;
         // Only those of the same run: an agent reads no others.
         let id = FileId::new(self.run_of(AllocId(for_alloc), caller.as_ref()).await?, &file)?;
+        if id.kind == CHECKOUT {
+            return self.checkout(id.run, AllocId(for_alloc)).map(Response::new);
+        }
         let id = self.origin_of(id);
         let source = CopySource::open(&self.store, &id).await.map_err(|mut error| {
             if error.code() == Code::NotFound && self.was_never_stored(&id) {

@@ -25,7 +25,8 @@ use crate::model::time::Timestamp;
 use crate::rpc::v1;
 
 pub(super) const ARTIFACTS: &str = "artifacts";
-const KINDS: [&str; 2] = [ARTIFACTS, "checkpoint"];
+pub(super) const CHECKOUT: &str = "checkout";
+const KINDS: [&str; 3] = [ARTIFACTS, "checkpoint", CHECKOUT];
 const CHECKSUM_SUFFIX: &str = ".sha256";
 const CORRUPT_SUFFIX: &str = ".corrupt";
 const PARTIAL_SUFFIX: &str = ".part";

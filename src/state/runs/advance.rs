@@ -400,6 +400,7 @@ impl ApplyContext<'_> {
         self.emit_run(run, "", RunEvent::Ended, &Reason::RunEnded { status, cause: reason.into() });
         self.leave_group(run);
         self.count_for_trigger(run);
+        self.report_run(run);
         self.count_for_backfill(&run.id, status);
         self.defer(FollowUp::NextRun(run.id.job.clone()));
         let number = Some(run.id.number).filter(|_| self.state.is_bounded());

@@ -305,6 +305,7 @@ impl ApplyContext<'_> {
                 if !outputs.is_empty() {
                     self.change_cell(run, index, at, |cell| cell.outputs = outputs);
                 }
+                self.note_deployed(run, index);
                 self.end_cell(run, index, at, StepStatus::Succeeded, &Reason::NONE);
             }
             Err(why) if run.stop.is_some() && run.stops(index) => {
@@ -391,6 +392,7 @@ impl ApplyContext<'_> {
                 trigger: trigger
                     .into_iter()
                     .chain(run.time_fields())
+                    .chain(run.commit_fields())
                     .chain(run.held_groups())
                     .chain(bypass)
                     .collect(),

@@ -13,6 +13,7 @@ mod cancel;
 mod change;
 mod check_job;
 mod children;
+mod commit;
 mod control;
 mod files;
 mod gates;

@@ -82,9 +82,7 @@ pub(super) fn apply_set(
             spec.kind = JobKind::Service { replicas };
             continue;
         }
-        let own = spec.tasks.iter().position(|task| task.name.as_str() == spec.name.as_str());
-        let only = (spec.tasks.len() == 1).then_some(0);
-        let Some(task) = own.or(only).and_then(|index| spec.tasks.get_mut(index)) else {
+        let Some(task) = spec.settable_task().and_then(|index| spec.tasks.get_mut(index)) else {
             return Err(format!(
                 "set.{key}: {} has several tasks, and none with its name",
                 spec.name

@@ -64,6 +64,7 @@ impl ApplyContext<'_> {
             let why = format!("{id} was started by a chain of more than {RUN_DEPTH_MAX} runs");
             return refused(RejectedCode::Invalid, why);
         }
+        self.choose_commit(job.spec(), &mut order.trigger)?;
         // Runs that the request starts itself are no more than there are triggers.
         let max = if self.state.is_bounded() {
             Some(CHAINED_RUNS_MAX).filter(|_| order.depth > 0)

@@ -7,6 +7,7 @@ mod child_jobs;
 mod cleanup;
 mod conditions;
 mod patterns;
+mod pipeline;
 mod questions;
 mod results;
 mod traces;

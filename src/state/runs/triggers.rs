@@ -15,6 +15,7 @@ use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
 use crate::model::schedule::RunTime;
+use crate::model::source::SourceId;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariableKey};
 use crate::model::work;
@@ -52,6 +53,7 @@ pub struct HookSecret {
 pub(crate) enum TriggerKey {
     Job(JobId, JobEvent),
     Variable(VariableKey),
+    Push(SourceId),
 }
 
 /// Triggers by what they wait for.
@@ -82,7 +84,9 @@ impl TriggerKey {
         };
         let more =
             [("job", run.id.job.name.as_str().into()), ("run", Value::Text(run.id.to_string()))];
-        Some((Self::Job(run.id.job.clone(), event), trigger_context(event.as_str(), more)))
+        let mut details = trigger_context(event.as_str(), more);
+        details.extend(run.commit_fields());
+        Some((Self::Job(run.id.job.clone(), event), details))
     }
 
     /// The source and details of an event.
@@ -134,6 +138,9 @@ fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
             TriggerEvent::Variable(path) => {
                 let layers = Layer::Job(id.clone()).chain().into_iter();
                 layers.map(|layer| TriggerKey::Variable((layer, path.clone()))).collect()
+            }
+            TriggerEvent::Push(name) => {
+                vec![TriggerKey::Push(SourceId { project: id.project.clone(), name: name.clone() })]
             }
             TriggerEvent::Schedule(_) | TriggerEvent::Webhook => Vec::new(),
         };

@@ -205,7 +205,8 @@ impl ApplyContext<'_> {
         let message = format!("commit {}: {detail}", short_commit(&commit.id));
         self.emit_source(id, event, &message);
         if source.spec.notify.is_some() {
-            let report = SourceReport { index: self.state.next_event, event, commit, message };
+            let report =
+                SourceReport { index: self.state.next_event, event, run: None, commit, message };
             push_bounded(&mut source.reports, Arc::new(report));
         }
     }

@@ -7,6 +7,7 @@
 mod change;
 mod drift;
 mod previews;
+mod runs;
 mod sync;
 mod table;
 mod write;

@@ -23,6 +23,7 @@ impl ApplyContext<'_> {
             SyncStep::Observe { .. } | SyncStep::Decline(_) | SyncStep::Preview(_) => true,
             SyncStep::Record(record) if record.number == source.last_sync() + 1 => {
                 (source.request.is_some() || source.is_automatic(now))
+                    && !self.has_pending_push(id)
                     && [source.target(), source.synced()].contains(&Some(record.commit.id.as_str()))
             }
             SyncStep::Record(record) => running == Some(record.number),
@@ -107,6 +108,9 @@ impl ApplyContext<'_> {
         if !has_failed {
             source.blocked = record.state == SyncState::Blocked;
             if !std::mem::replace(&mut source.complete, true) {
+                if source.applied.iter().all(|known| known.commit.id != commit.id) {
+                    self.queue_push(id, source, &commit);
+                }
                 source.applied.retain(|known| known.commit.id != commit.id);
                 let applied = AppliedCommit { commit: commit.clone(), ..AppliedCommit::default() };
                 push_bounded(&mut source.applied, applied);

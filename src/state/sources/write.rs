@@ -202,6 +202,8 @@ impl ApplyContext<'_> {
         if let Some(command) = write.command(self.state, id) {
             self.execute(&command)?;
         }
+        let deployed =
+            self.state.sources.get(id).and_then(|one| one.items.get(key)?.deployed.clone());
         if let Some(owner) = owner {
             self.state.sources.edit(&owner, |source| drop(source.items.remove(key)));
         }
@@ -215,6 +217,7 @@ impl ApplyContext<'_> {
                 digest: write.digest,
                 version: job.map_or(0, |job| job.current().version),
                 orphaned: write.action == WriteAction::Orphan,
+                deployed: deployed.and_then(|old| old.updated(job?.spec(), None)).map(Arc::new),
                 ..OwnedItem::default()
             };
             self.state.sources.edit(id, |source| drop(source.items.insert(key.clone(), item)));

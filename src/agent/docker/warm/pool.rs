@@ -36,6 +36,8 @@ pub(super) struct WarmSettings {
     pub(super) project: ProjectName,
     /// A step may leave a secret in the container, or a program that reads the next one's.
     pub(super) secrets: TaskSecrets,
+    /// The same holds for the files of a repository.
+    pub(super) checkout: bool,
     pub(super) body: ContainerCreateBody,
 }
 

@@ -89,7 +89,8 @@ impl Docker {
             ..ContainerCreateBody::default()
         };
         let (project, secrets) = (order.job.project.clone(), order.spec.options.secrets.clone());
-        Ok(Arc::new(WarmSettings { project, secrets, body }))
+        let checkout = order.spec.options.step.checkout;
+        Ok(Arc::new(WarmSettings { project, secrets, checkout, body }))
     }
 
     /// The pipe for commands; none unless the container's shell reads it.

@@ -36,6 +36,9 @@ pub(crate) fn describe(status: &RunStatus, output: &Output) -> String {
             age(to, from)
         ));
     }
+    if let Some(commit) = &row.commit {
+        text.push_str(&format!("\ncommit {}", printable(commit)));
+    }
     text.push('\n');
     let inputs = status.inputs.iter().map(|one| ("input", one));
     for (kind, (name, value)) in inputs.chain(status.outputs.iter().map(|one| ("output", one))) {

@@ -144,16 +144,20 @@ impl State {
         let matrix = (cell, run.steps.get(usize::from(index))?.values(cell));
         let time = run.time_variables(&spec, true);
         let inputs = (anonymous(&filled, &step.name)?, paths, matrix, mentioned, time);
-        let parts = [
+        let mut parts = vec![
             (CacheKeyPart::Definition, digest(&(&job.project, definition, identity), meter)?),
             (CacheKeyPart::Inputs, digest(&inputs, meter)?),
             (CacheKeyPart::Variables, rendered_values(&filled, &spec, meter)?),
             (CacheKeyPart::Secrets, digest(&secrets, meter)?),
             (CacheKeyPart::Artifacts, content),
         ];
-        let short =
-            parts.map(|(part, Digest([a, b, c, d, ..]))| (part, u32::from_be_bytes([a, b, c, d])));
-        let key = CacheKey { digest: digest(&parts, meter)?, parts: short.to_vec(), files };
+        if spec.has_checkout() {
+            parts.push((CacheKeyPart::Commit, digest(&run.commit()?.1, meter)?));
+        }
+        let short = parts
+            .iter()
+            .map(|&(part, Digest([a, b, c, d, ..]))| (part, u32::from_be_bytes([a, b, c, d])));
+        let key = CacheKey { digest: digest(&parts, meter)?, parts: short.collect(), files };
         // Beyond the meter, values may be incomplete.
         (!meter.is_exceeded()).then_some((key, spec))
     }

@@ -25,7 +25,7 @@ impl Played {
         Some(RunChange::Cache(CacheLookup { run: step.0.clone(), step: step.1, files, cells }))
     }
 
-    fn look_up(&mut self, content: u8, problem: Option<&CacheMiss>) {
+    pub(super) fn look_up(&mut self, content: u8, problem: Option<&CacheMiss>) {
         for _ in 0..10 {
             let Some(lookup) = self.next_lookup(content, problem) else { return };
             self.change(lookup).unwrap();
@@ -38,7 +38,7 @@ impl Played {
         self.look_up(0, None);
     }
 
-    fn cache_message(&self, run: &str, step: u16) -> String {
+    pub(super) fn cache_message(&self, run: &str, step: u16) -> String {
         let cache = self.run(run).cell(step, 0).unwrap().cache.clone().unwrap();
         match &cache.outcome {
             CacheOutcome::Pending => "pending".to_owned(),

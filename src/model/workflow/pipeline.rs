@@ -1,0 +1,91 @@
+//! Workflows that build and deploy the commits of a source.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{JobStep, TriggerEvent, Workflow};
+use crate::model::expression::Value;
+use crate::model::job::{JobSpec, TaskRuntime};
+use crate::model::name::SourceName;
+
+/// The fields of a run's `trigger` that describe its commit.
+pub const COMMIT_FIELDS: [&str; 5] = ["source", "ref", "commit", "author", "subject"];
+
+impl Workflow {
+    /// The sources whose commits start it.
+    pub fn push_sources(&self) -> impl Iterator<Item = &SourceName> {
+        self.triggers.iter().filter_map(|trigger| match &trigger.on {
+            TriggerEvent::Push(source) => Some(source),
+            _ => None,
+        })
+    }
+}
+
+impl JobSpec {
+    /// Whether it has, or is, a step with `checkout`.
+    pub fn has_checkout(&self) -> bool {
+        self.all_tasks().any(|task| task.options.step.checkout)
+    }
+
+    /// The index of the task that the `set` of a step changes.
+    pub fn settable_task(&self) -> Option<usize> {
+        let own = self.tasks.iter().position(|task| task.name.as_str() == self.name.as_str());
+        own.or((self.tasks.len() == 1).then_some(0))
+    }
+}
+
+impl JobStep {
+    fn sets_variable(&self, name: &str) -> bool {
+        matches!(self.set.get("environment"), Some(Value::Map(all)) if all.contains_key(name))
+    }
+}
+
+/// What the workflows of a source have set on one of its jobs. A sync writes these values instead
+/// of those in the job's file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeployedValues {
+    image: Option<String>,
+    command: Option<Vec<String>>,
+    environment: BTreeMap<String, String>,
+}
+
+impl DeployedValues {
+    /// Those that `spec` still has, and those that `step` has set in it; none without any.
+    pub fn updated(&self, spec: &JobSpec, step: Option<&JobStep>) -> Option<Self> {
+        let task = &spec.tasks[spec.settable_task()?];
+        let sets = |key: &str| step.is_some_and(|step| step.set.contains_key(key));
+        let mut environment = task.environment.clone();
+        environment.retain(|name, value| {
+            self.environment.get(name) == Some(&*value)
+                || step.is_some_and(|step| step.sets_variable(name))
+        });
+        let image = task.image().map(|(image, _)| image.to_owned());
+        let has_image = sets("image") || self.image == image;
+        let has_command = sets("command") || self.command.as_ref() == Some(&task.command);
+        let command = has_command.then(|| task.command.clone());
+        let new = Self { image: image.filter(|_| has_image), command, environment };
+        (new != Self::default()).then_some(new)
+    }
+
+    /// Puts those into a job whose keys `step` sets.
+    pub fn restore(&self, spec: &mut JobSpec, step: &JobStep) {
+        let Some(index) = spec.settable_task() else { return };
+        let task = &mut spec.tasks[index];
+        if let TaskRuntime::Docker { image, .. } = &mut task.runtime
+            && let Some(deployed) = self.image.as_ref().filter(|_| step.set.contains_key("image"))
+        {
+            image.clone_from(deployed);
+        }
+        if let Some(command) = self.command.as_ref().filter(|_| step.set.contains_key("command")) {
+            task.command.clone_from(command);
+        }
+        for (name, value) in &self.environment {
+            let is_taken = task.options.templates.environment.contains_key(name)
+                || task.options.secrets.environment.contains_key(name);
+            if step.sets_variable(name) && !is_taken {
+                task.environment.insert(name.clone(), value.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The commit of a run. It is chosen once and kept in the run's `trigger`, so that all steps, retries
+//! and the runs that it starts have the same.
+
+use std::collections::BTreeMap;
+
+use super::{Run, TriggerKey};
+use crate::limits::PROJECT_SOURCES_MAX;
+use crate::model::expression::Value;
+use crate::model::job::JobSpec;
+use crate::model::source::{ItemKey, SourceCommit, SourceId};
+use crate::model::workflow::COMMIT_FIELDS;
+use crate::state::apply::ApplyContext;
+use crate::state::backlog::FollowUp;
+use crate::state::sources::Source;
+use crate::state::{Rejected, RejectedCode, cost};
+
+fn fields(id: &SourceId, source: &Source, commit: &SourceCommit) -> BTreeMap<String, Value> {
+    let values: [&str; 5] =
+        [id.name.as_str(), &source.spec.reference, &commit.id, &commit.author, &commit.subject];
+    COMMIT_FIELDS.map(str::to_owned).into_iter().zip(values.map(Value::from)).collect()
+}
+
+impl Run {
+    /// Its source and the ID of its commit.
+    pub fn commit(&self) -> Option<(SourceId, String)> {
+        let name = self.trigger.get("source")?.to_string().parse().ok()?;
+        let source = SourceId { project: self.id.job.project.clone(), name };
+        Some((source, self.trigger.get("commit")?.to_string()))
+    }
+
+    pub(super) fn commit_fields(&self) -> impl Iterator<Item = (String, Value)> {
+        let field = move |name: &str| Some((name.to_owned(), self.trigger.get(name)?.clone()));
+        COMMIT_FIELDS.into_iter().filter_map(field)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Queues the runs for a commit that a source has applied for the first time.
+    pub(crate) fn queue_push(&mut self, id: &SourceId, source: &Source, commit: &SourceCommit) {
+        let mut details = fields(id, source, commit);
+        details.insert("kind".to_owned(), "push".into());
+        self.queue_triggers(TriggerKey::Push(id.clone()), details, 0);
+    }
+
+    /// Whether some of those are in the backlog. The next sync could change their workflows.
+    pub(crate) fn has_pending_push(&self, id: &SourceId) -> bool {
+        self.is_pending(|next| {
+            matches!(next, FollowUp::Happened { source: TriggerKey::Push(of), .. } if of == id)
+        })
+    }
+
+    /// Gives a new run the commit that its source has applied, unless it has a suitable one.
+    pub(super) fn choose_commit(
+        &self,
+        spec: &JobSpec,
+        details: &mut BTreeMap<String, Value>,
+    ) -> Result<(), Rejected> {
+        let named: Vec<_> = spec.workflow.iter().flat_map(|one| one.push_sources()).collect();
+        let is_suitable = details.get("source").map(ToString::to_string).is_some_and(|given| {
+            named.is_empty() || named.iter().any(|name| name.as_str() == given)
+        });
+        if is_suitable || (named.is_empty() && !spec.has_checkout()) {
+            return Ok(());
+        }
+        details.retain(|name, _| !COMMIT_FIELDS.contains(&name.as_str()));
+        self.work.add_each(PROJECT_SOURCES_MAX, cost::LOOKUP);
+        let refused = |why: String| {
+            let message = format!("job {} has no commit to check out: {why}", spec.id());
+            Err(Rejected::new(RejectedCode::Conflict, message))
+        };
+        let sources = self.state.sources();
+        let owner = sources.owner(&spec.project, &ItemKey::Job(spec.name.clone()));
+        let Some(name) = named.first().copied().or(owner.map(|(id, _)| &id.name)) else {
+            return refused("it names no source; add trigger: { push: SOURCE }".to_owned());
+        };
+        let id = SourceId { project: spec.project.clone(), name: name.clone() };
+        // Otherwise its commit may have been accepted with other signers.
+        let source = sources.get(&id).filter(|one| one.complete || one.running().is_some());
+        match source.and_then(|source| Some(fields(&id, source, source.current.as_ref()?))) {
+            Some(found) => details.extend(found),
+            None if spec.has_checkout() => {
+                let status = id.command("status");
+                return refused(format!("source {id} has applied none; see: {status}"));
+            }
+            None => {}
+        }
+        Ok(())
+    }
+}
