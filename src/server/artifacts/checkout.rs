@@ -105,7 +105,7 @@ impl ArtifactStore {
         let spec = state.sources().get(id).map(|source| source.spec.clone());
         let spec = spec.ok_or_else(|| unusable("the source was removed; put it again"))?;
         let object = commit.parse::<ObjectId>().map_err(|_| unusable("not a valid commit"))?;
-        let remote = source_remote(&self.vault, &state, &spec.secrets_project(&id), &spec).await?;
+        let remote = source_remote(&self.vault, &state, &spec.secrets_project(id), &spec).await?;
         drop(state);
         let checkout = remote.fetch(object).await?;
         // The signers may have changed since the run was created.
