@@ -86,9 +86,10 @@ impl Repository {
         if let Some((_, remote)) = self.remote.as_ref().filter(|(known, _)| *known == key) {
             return Ok(remote.clone());
         }
-        let remote = source_remote(&self.context.vault, state, &spec.secrets_project(&self.id), spec)
-            .await
-            .map_err(describe)?;
+        let remote =
+            source_remote(&self.context.vault, state, &spec.secrets_project(&self.id), spec)
+                .await
+                .map_err(describe)?;
         Ok(self.remote.insert((key, Arc::new(remote))).1.clone())
     }
 

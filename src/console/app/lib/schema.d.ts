@@ -260,13 +260,15 @@ export interface components {
             message: string;
             /** @description Why it moves to another node once its replacement is ready; absent if it does not. */
             moving?: string | null;
+            /** @description Its own address on cluster networks. */
+            network_address?: string | null;
             /** @description The node; absent if it is not placed. */
             node?: string | null;
-            /** @description The addresses of ports that are published on another one, by name. */
+            /** @description The addresses of ports that are reached at another one than the node's, by name. */
             port_addresses?: {
                 [key: string]: string;
             };
-            /** @description The host port of each named port. */
+            /** @description The host port of each named port; the container's, if it is only on cluster networks. */
             ports: {
                 [key: string]: number;
             };
@@ -594,11 +596,40 @@ export interface components {
             /** @description The number of replicas, why, and what holds it back. */
             sentence: string;
         };
+        /** @description The progress of a backfill. */
+        BackfillStatus: {
+            /**
+             * Format: int32
+             * @description Those whose run has failed or was cancelled.
+             */
+            failed: number;
+            /** @description The first 100 of the latter. */
+            failed_times: string[];
+            /** @description Its state and progress as a sentence. */
+            message: string;
+            /**
+             * Format: int32
+             * @description Its number among those of its workflow, from 1.
+             */
+            number: number;
+            /** @description `running`, `succeeded`, `failed` or `cancelled`. */
+            state: string;
+            /**
+             * Format: int32
+             * @description Those whose run has succeeded.
+             */
+            succeeded: number;
+            /**
+             * Format: int32
+             * @description The number of its times.
+             */
+            total: number;
+        };
         /** @description The holder of a role. */
         BindingRow: {
             /** @description The only project where it counts; absent: the whole cluster. */
             project?: string | null;
-            /** @description `user:ISSUER/NAME`, `group:ISSUER/NAME`, `token:NAME` or `job:NAME`. */
+            /** @description `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or `job:NAME`. */
             subject: string;
         };
         /** @description A job that another one depends on, directly or not, and that needs an operator. */
@@ -608,6 +639,15 @@ export interface components {
             /** @description The job, as `orch status` takes it. */
             job: string;
             /** @description What is wrong with it, and the remedy. */
+            message: string;
+        };
+        /** @description The outcome of a cell's cache lookup. */
+        CacheStatus: {
+            /** @description Of a hit: the run that produced the result, for example `release.11`. It may have expired. */
+            from?: string | null;
+            /** @description Whether the cell took an earlier result instead of running. */
+            hit: boolean;
+            /** @description The same in words; of a miss, what differed. */
             message: string;
         };
         /** @description Whether the caller may do something. */
@@ -637,6 +677,7 @@ export interface components {
              * @description The number of its last attempt; 0 before the first.
              */
             attempt: number;
+            cache?: components["schemas"]["CacheStatus"] | null;
             /**
              * Format: int32
              * @description Its number, from 0.
@@ -652,6 +693,7 @@ export interface components {
             node?: string | null;
             /** @description Its outputs, for later steps. */
             outputs?: Record<string, never>;
+            question?: components["schemas"]["QuestionRow"] | null;
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
             /** @description Its state, as that of a step. */
@@ -748,6 +790,17 @@ export interface components {
             /** @description The server that responded. */
             server: string;
         };
+        /** @description A commit. */
+        CommitRow: {
+            /** @description `NAME <ADDRESS>`; empty if it could not be fetched. */
+            author: string;
+            /** @description Its full ID. */
+            id: string;
+            /** @description The principal whose signature was verified. */
+            signer?: string | null;
+            /** @description The first line of its message. */
+            subject: string;
+        };
         /** @description Use, waste, cost and trend of a project. */
         ComparedProject: {
             /**
@@ -816,6 +869,37 @@ export interface components {
             message: string;
             /** @description The server's name. */
             server: string;
+        };
+        /** @description The costs of runs. Each list starts with the most expensive. */
+        CostReport: {
+            /** @description The budgets of projects in their current periods; empty with `job`. */
+            budgets: components["schemas"]["Spending"][];
+            /** @description The unit of `cost`, from `orch/prices`; may be empty. */
+            currency: string;
+            /** @description The total and the projection in words. */
+            message: string;
+            /**
+             * Format: double
+             * @description The cost in this calendar month.
+             */
+            month: number;
+            /**
+             * Format: double
+             * @description That cost at the end of the month, at its daily average so far.
+             */
+            projection: number;
+            /** @description The most expensive runs that are still kept, each with the runs that it has started. */
+            runs: components["schemas"]["Spending"][];
+            /** @description Midnight in UTC before the time that was asked for. */
+            since: components["schemas"]["Time"];
+            /** @description The same by step. */
+            steps: components["schemas"]["Spending"][];
+            /** @description The sums since then. */
+            total: {
+                [key: string]: number;
+            };
+            /** @description By workflow, without the workflows that it starts. */
+            workflows: components["schemas"]["Spending"][];
         };
         /** @description The Marathon definition of a migrated job. */
         DeclareRequest: {
@@ -1106,7 +1190,7 @@ export interface components {
             job?: string | null;
             /**
              * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-             *     `access`, `alert`, `anomaly`, `pool`, `time` or `restored`.
+             *     `access`, `alert`, `anomaly`, `pool`, `source`, `time` or `restored`.
              */
             kind: string;
             /** @description Details; may be empty. */
@@ -1600,6 +1684,16 @@ export interface components {
              */
             version: number;
         };
+        /** @description The source that owns a job. */
+        JobSource: {
+            commit?: components["schemas"]["CommitRow"] | null;
+            /** @description Its name in the job's project. */
+            name: string;
+            /** @description Whether it undoes a change by hand now. */
+            undoes_changes: boolean;
+            /** @description What happens to a change by hand. */
+            warning: string;
+        };
         /** @description The status of a job. */
         JobStatus: components["schemas"]["JobRow"] & {
             /**
@@ -1633,6 +1727,7 @@ export interface components {
             schedules?: components["schemas"]["ScheduleRow"][];
             /** @description A one-line summary of its state and the reason. */
             sentence?: string;
+            source?: components["schemas"]["JobSource"] | null;
             /** @description The current version as a job file, without passwords. */
             spec: Record<string, never>;
             /** @description Fields of its app or pod in Marathon's API that are not honoured as they were sent. */
@@ -1652,6 +1747,7 @@ export interface components {
             change: string;
             /** @description The changes since the previous version; empty for the oldest version kept. */
             changes: components["schemas"]["FieldChange"][];
+            commit?: components["schemas"]["CommitRow"] | null;
             /** @description Whether it is the current version. */
             current: boolean;
             deployment?: components["schemas"]["VersionDeployment"] | null;
@@ -2026,6 +2122,39 @@ export interface components {
             /** @description The other projects that may use it; `*` for all. Empty for a project that is not the owner. */
             shared_with: string[];
         };
+        /** @description An allocation on a cluster network. */
+        NetworkMemberRow: {
+            /** @description Its address on all its cluster networks. */
+            address: string;
+            /** @description Its further names. */
+            aliases: string[];
+            /** @description The allocation's ID. */
+            allocation: string;
+            /** @description The job's name. */
+            job: string;
+            /** @description Its node. */
+            node: string;
+            /** @description Whether the job's name resolves to it. */
+            ready: boolean;
+            /**
+             * Format: int32
+             * @description The replica number.
+             */
+            replica: number;
+        };
+        /** @description A network with `scope: cluster`. */
+        NetworkRow: {
+            /** @description The jobs that its members admit, as `PROJECT/JOB`. */
+            allow: string[];
+            /** @description The allocations on it, by address. */
+            members: components["schemas"]["NetworkMemberRow"][];
+            /** @description Its name in job files. */
+            name: string;
+            /** @description The owning project. */
+            project: string;
+            /** @description What needs attention. */
+            warnings: string[];
+        };
         /** @description A suggested command. */
         NextStep: {
             /** @description As typed in a shell. */
@@ -2307,13 +2436,15 @@ export interface components {
                 message: string;
                 /** @description Why it moves to another node once its replacement is ready; absent if it does not. */
                 moving?: string | null;
+                /** @description Its own address on cluster networks. */
+                network_address?: string | null;
                 /** @description The node; absent if it is not placed. */
                 node?: string | null;
-                /** @description The addresses of ports that are published on another one, by name. */
+                /** @description The addresses of ports that are reached at another one than the node's, by name. */
                 port_addresses?: {
                     [key: string]: string;
                 };
-                /** @description The host port of each named port. */
+                /** @description The host port of each named port; the container's, if it is only on cluster networks. */
                 ports: {
                     [key: string]: number;
                 };
@@ -2600,6 +2731,7 @@ export interface components {
                 change: string;
                 /** @description The changes since the previous version; empty for the oldest version kept. */
                 changes: components["schemas"]["FieldChange"][];
+                commit?: components["schemas"]["CommitRow"] | null;
                 /** @description Whether it is the current version. */
                 current: boolean;
                 deployment?: components["schemas"]["VersionDeployment"] | null;
@@ -2617,6 +2749,24 @@ export interface components {
                 version: number;
                 /** @description Whether all its replicas were ready once, so that a rollback may choose it. */
                 was_healthy?: boolean;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_NetworkRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The jobs that its members admit, as `PROJECT/JOB`. */
+                allow: string[];
+                /** @description The allocations on it, by address. */
+                members: components["schemas"]["NetworkMemberRow"][];
+                /** @description Its name in job files. */
+                name: string;
+                /** @description The owning project. */
+                project: string;
+                /** @description What needs attention. */
+                warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -2664,6 +2814,25 @@ export interface components {
                 state_since: components["schemas"]["Time"];
                 /** @description The version of its agent. */
                 version: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_PathRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The sending node. */
+                from: string;
+                /** @description What is wrong, and the likely cause. */
+                problem?: string | null;
+                /**
+                 * Format: int64
+                 * @description The round trip in microseconds, if the path works.
+                 */
+                round_trip_micros?: number | null;
+                /** @description Its peer; none if the test could not run. */
+                to?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -2944,6 +3113,8 @@ export interface components {
         Page_RunRow: {
             /** @description The rows, in the list's order. */
             items: {
+                /** @description The ID of the Git commit that it is for. */
+                commit?: string | null;
                 /** @description When it was created. */
                 created_at: components["schemas"]["Time"];
                 ended_at?: components["schemas"]["Time"] | null;
@@ -2979,9 +3150,11 @@ export interface components {
                 steps_ended: number;
                 /** @description `message` without the command that lets the run continue, if it ends with one. */
                 summary?: string | null;
+                /** @description The scheduled time that it is for, with the offset of the schedule's zone. */
+                time?: string | null;
                 /**
-                 * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed` or
-                 *     `deployed`.
+                 * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
+                 *     `deployed`, `push` or `backfill`.
                  */
                 trigger: string;
                 /**
@@ -2997,6 +3170,7 @@ export interface components {
         Page_ScheduleRow: {
             /** @description The rows, in the list's order. */
             items: {
+                backfill?: components["schemas"]["BackfillStatus"] | null;
                 /** @description The workflow. */
                 job: string;
                 last?: components["schemas"]["RunRow"] | null;
@@ -3114,6 +3288,53 @@ export interface components {
                 project?: string | null;
                 /** @description When it expires. */
                 until: components["schemas"]["Time"];
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_SourceRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                commit?: components["schemas"]["CommitRow"] | null;
+                /** @description Why the last request has ended without a sync. */
+                declined?: string | null;
+                /** @description The URL of the repository. */
+                git: string;
+                /** @description Of its jobs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
+                health: string;
+                /** @description Whether `target` is applied, without drift, reverts or blocked pruning. */
+                in_sync: boolean;
+                /**
+                 * Format: int32
+                 * @description The number of its jobs.
+                 */
+                jobs: number;
+                /**
+                 * Format: int64
+                 * @description The number of that sync; 0 without one.
+                 */
+                last_sync: number;
+                /** @description The reason for the state, and what to do. */
+                message: string;
+                /** @description Its name there. */
+                name: string;
+                /** @description The directory; empty for the whole repository. */
+                path: string;
+                /** @description The owning project. */
+                project: string;
+                /** @description The branch or tag. */
+                ref: string;
+                /** @description Whether a requested sync or rollback has yet to end. */
+                requested: boolean;
+                /**
+                 * @description `pending`, `syncing`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`, `held`,
+                 *     `suspended`, `failed` or `unreachable`.
+                 */
+                state: string;
+                synced_at?: components["schemas"]["Time"] | null;
+                /** @description The ID of the commit that it should run. */
+                target?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3387,6 +3608,20 @@ export interface components {
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
         };
+        /** @description The result of testing the path from one node to another. */
+        PathRow: {
+            /** @description The sending node. */
+            from: string;
+            /** @description What is wrong, and the likely cause. */
+            problem?: string | null;
+            /**
+             * Format: int64
+             * @description The round trip in microseconds, if the path works.
+             */
+            round_trip_micros?: number | null;
+            /** @description Its peer; none if the test could not run. */
+            to?: string | null;
+        };
         /** @description The image that an image name resolved to in a version. */
         PinnedImage: {
             /** @description Whether its `HEALTHCHECK` is run. */
@@ -3520,6 +3755,40 @@ export interface components {
             /** @description What needs an operator. */
             warnings: string[];
         };
+        /** @description A matching branch. */
+        PreviewRow: {
+            /** @description Its name. */
+            branch: string;
+            /** @description The ID of its newest commit. */
+            commit: string;
+            expires_at?: components["schemas"]["Time"] | null;
+            /** @description Its host names. */
+            hosts: string[];
+            /** @description The reason for the state. */
+            message: string;
+            /** @description The project of its preview, which has a source of the same name as this one. */
+            project: string;
+            /** @description That of the preview's source; without one `waiting`, `refused` or `ended`. */
+            state: string;
+        };
+        /** @description The settings of previews. They need write:project. */
+        PreviewSettings: {
+            /** @description The branches that get one; `*` is any text. */
+            branches: string;
+            /** @description The domain of their host names [default: localhost]. */
+            domain?: string | null;
+            /** @description How long each stays after its last commit [default: 3d]. */
+            lifetime?: string | null;
+            /** @description The project that each is a copy of [default: that of the source]. */
+            like?: string | null;
+            /**
+             * Format: int32
+             * @description How many exist at once [default: 10].
+             */
+            limit?: number | null;
+            /** @description The quota of each [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's if lower]. */
+            max?: string | null;
+        };
         /** @description Prices per hour. */
         Prices: {
             /**
@@ -3645,6 +3914,11 @@ export interface components {
                 [key: string]: string | null;
             };
             /**
+             * @description To create it: the project whose settings, budget, variables and policies it gets; no secrets.
+             * @default null
+             */
+            like: string | null;
+            /**
              * @description Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`.
              * @default {}
              */
@@ -3746,6 +4020,7 @@ export interface components {
         };
         /** @description A project, with its jobs that have unplaced replicas. */
         ProjectStatus: components["schemas"]["ProjectRow"] & {
+            budget?: components["schemas"]["Spending"] | null;
             /** @description What its jobs keep from before projects were separated. */
             exceptions?: components["schemas"]["ExceptionRow"][];
             /**
@@ -3932,6 +4207,51 @@ export interface components {
                 [key: string]: string;
             };
         };
+        /** @description The settings of a source. What is left out gets its default. */
+        PutSource: {
+            /** @description Take only commits that this source has run healthy: `NAME` or `PROJECT/NAME`. */
+            after?: string | null;
+            /** @description The CA certificates of the Git server, in PEM. */
+            ca?: string | null;
+            /** @description The name of the secret with the credentials. */
+            credentials?: string | null;
+            /** @description The interval of polls [default: 1m]. */
+            every?: string | null;
+            /** @description The URL of the repository: HTTPS, HTTP or SSH, without a password. */
+            git: string;
+            /** @description Allow a server's loopback interface; implied if `git` names it. */
+            local?: boolean;
+            /** @description Sync only on request. */
+            manual?: boolean;
+            /** @description The name of the secret with the URL that results are posted to. */
+            notify?: string | null;
+            /** @description The directory with the files [default: the whole repository]. */
+            path?: string | null;
+            previews?: components["schemas"]["PreviewSettings"] | null;
+            /** @description Stop jobs, and remove other things, that are no longer in the repository. */
+            prune?: boolean;
+            /** @description A branch, a tag or a full name [default: HEAD, or that of `after`]. */
+            ref?: string | null;
+            /** @description The text of an SSH allowed signers file; other commits are refused. */
+            signed_by?: string | null;
+            /** @description For how long [default: 0s]. */
+            soak?: string | null;
+        };
+        /** @description An open question of a running step. */
+        QuestionRow: {
+            /** @description The answer after the timeout. */
+            default?: string | null;
+            /** @description The name of the value in `answers`. */
+            name: string;
+            /** @description The `step` of the answer: with a matrix, for example `test.2`. */
+            step: string;
+            /** @description What the step asks. */
+            text: string;
+            /** @description The type of that value. */
+            type: string;
+            /** @description The time of its timeout. */
+            until: components["schemas"]["Time"];
+        };
         /** @description One resource of a project, in cores, bytes or as a count. */
         QuotaRow: {
             /**
@@ -3959,6 +4279,15 @@ export interface components {
              * @description The amount that is reserved now.
              */
             reserved: number;
+        };
+        /** @description Higher limits for a run. */
+        RaiseBudget: {
+            /** @description The new totals, by name. */
+            limits: {
+                [key: string]: number;
+            };
+            /** @description The step that has the budget; none: the run. */
+            step?: string | null;
         };
         /** @description The moves of a rebalancing. */
         RebalanceReply: {
@@ -4210,6 +4539,11 @@ export interface components {
              */
             version?: number | null;
         };
+        /** @description A rollback. */
+        RollbackSource: {
+            /** @description The start of the ID of an applied commit [default: the previous one, a healthy one first]. */
+            to?: string | null;
+        };
         /** @description Replaces the certificate authority. */
         RotateRequest: {
             /** @description How long the current one is still trusted; absent: 24 hours. */
@@ -4264,6 +4598,8 @@ export interface components {
         };
         /** @description A run in a list. */
         RunRow: {
+            /** @description The ID of the Git commit that it is for. */
+            commit?: string | null;
             /** @description When it was created. */
             created_at: components["schemas"]["Time"];
             ended_at?: components["schemas"]["Time"] | null;
@@ -4299,9 +4635,11 @@ export interface components {
             steps_ended: number;
             /** @description `message` without the command that lets the run continue, if it ends with one. */
             summary?: string | null;
+            /** @description The scheduled time that it is for, with the offset of the schedule's zone. */
+            time?: string | null;
             /**
-             * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed` or
-             *     `deployed`.
+             * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
+             *     `deployed`, `push` or `backfill`.
              */
             trigger: string;
             /**
@@ -4323,6 +4661,10 @@ export interface components {
             inputs: Record<string, never>;
             /** @description The hash of its ledger so far. */
             ledger: string;
+            /** @description Its outputs, once it has succeeded. */
+            outputs?: Record<string, never>;
+            /** @description What it and its steps have spent, with their budgets. */
+            spending?: components["schemas"]["Spending"][];
             /** @description Its steps, in the order of the job file. */
             tree: components["schemas"]["StepRow"][];
         };
@@ -4381,6 +4723,7 @@ export interface components {
         };
         /** @description A schedule of a workflow. */
         ScheduleRow: {
+            backfill?: components["schemas"]["BackfillStatus"] | null;
             /** @description The workflow. */
             job: string;
             last?: components["schemas"]["RunRow"] | null;
@@ -4526,6 +4869,31 @@ export interface components {
              */
             session: string;
         };
+        /** @description Changes of a project's budget; what is not named stays. */
+        SetBudget: {
+            /**
+             * @description At a limit, runs `fail`, or wait for a higher one or the next period: `approve`.
+             * @default null
+             */
+            else: string | null;
+            /**
+             * @description Limits by name; null removes one.
+             * @default {}
+             */
+            limits: {
+                [key: string]: number | null;
+            };
+            /**
+             * @description `day`, `week` or `month`.
+             * @default null
+             */
+            period: string | null;
+            /**
+             * @description The percentages of a limit that cause a warning.
+             * @default null
+             */
+            warn: number[] | null;
+        };
         /** @description The result of setting cluster time. */
         SetTimeReply: {
             /** @description Cluster time now. */
@@ -4583,6 +4951,189 @@ export interface components {
             /** @description Its value for the key. */
             value: Record<string, never>;
         };
+        /** @description What a requested sync would change. */
+        SourceDiff: {
+            /** @description Whether pruning needs a confirmation. */
+            blocked: boolean;
+            /** @description The commit that it would apply. */
+            commit: components["schemas"]["CommitRow"];
+            /** @description The changes, in their order. */
+            items: components["schemas"]["SourceDiffRow"][];
+            /** @description Why the commit would be refused. */
+            problems: components["schemas"]["SourceProblem"][];
+            /** @description Warnings about its files. */
+            warnings: string[];
+        };
+        /** @description One change of a sync. */
+        SourceDiffRow: {
+            /**
+             * @description `create`, `update`, `start`, `adopt` (it exists as defined), `prune`, or `orphan` (it is no
+             *     longer in the repository, and stays).
+             */
+            action: string;
+            /** @description The caller whose change by hand it undoes. */
+            changed_by?: string | null;
+            /** @description The changed fields, if the caller may read this kind. */
+            changes: components["schemas"]["FieldChange"][];
+            /** @description The file that defines it; empty if none does. */
+            file: string;
+            /** @description `job`, `variable`, `policy` or `rules`. */
+            kind: string;
+            /** @description Its name. */
+            name: string;
+        };
+        /** @description Something that a source owns. */
+        SourceItemRow: {
+            changed_at?: components["schemas"]["Time"] | null;
+            /** @description The caller that has changed it by hand. */
+            changed_by?: string | null;
+            /** @description Of a job: `healthy`, `progressing` or `degraded`. */
+            health?: string | null;
+            /** @description `job`, `variable`, `policy` or `rules`. */
+            kind: string;
+            /** @description Its name; `JOB:PATH` for a variable of a job. */
+            name: string;
+            /** @description `synced`, `drifted`, `reverted`, or `orphaned` if it is no longer in the repository. */
+            state: string;
+        };
+        /** @description Why a commit is refused. */
+        SourceProblem: {
+            /**
+             * Format: int32
+             * @description From 1; 0 if unknown.
+             */
+            column: number;
+            /** @description The path in the repository; empty if it concerns no file. */
+            file: string;
+            /**
+             * Format: int32
+             * @description From 1; 0 if unknown.
+             */
+            line: number;
+            /** @description What is wrong. */
+            message: string;
+            /** @description All of it as one line. */
+            text: string;
+        };
+        /** @description A source in a list. */
+        SourceRow: {
+            commit?: components["schemas"]["CommitRow"] | null;
+            /** @description Why the last request has ended without a sync. */
+            declined?: string | null;
+            /** @description The URL of the repository. */
+            git: string;
+            /** @description Of its jobs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
+            health: string;
+            /** @description Whether `target` is applied, without drift, reverts or blocked pruning. */
+            in_sync: boolean;
+            /**
+             * Format: int32
+             * @description The number of its jobs.
+             */
+            jobs: number;
+            /**
+             * Format: int64
+             * @description The number of that sync; 0 without one.
+             */
+            last_sync: number;
+            /** @description The reason for the state, and what to do. */
+            message: string;
+            /** @description Its name there. */
+            name: string;
+            /** @description The directory; empty for the whole repository. */
+            path: string;
+            /** @description The owning project. */
+            project: string;
+            /** @description The branch or tag. */
+            ref: string;
+            /** @description Whether a requested sync or rollback has yet to end. */
+            requested: boolean;
+            /**
+             * @description `pending`, `syncing`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`, `held`,
+             *     `suspended`, `failed` or `unreachable`.
+             */
+            state: string;
+            synced_at?: components["schemas"]["Time"] | null;
+            /** @description The ID of the commit that it should run. */
+            target?: string | null;
+        };
+        /** @description A source with what it owns, and its history. */
+        SourceStatus: components["schemas"]["SourceRow"] & {
+            healthy_since?: components["schemas"]["Time"] | null;
+            /** @description Its syncs, newest first. */
+            history: components["schemas"]["SyncRow"][];
+            /** @description Whether it has a secret for webhooks. */
+            hook: boolean;
+            /** @description What it owns. */
+            items: components["schemas"]["SourceItemRow"][];
+            /** @description Why the last result was not delivered. */
+            notify_error?: string | null;
+            /** @description `PROJECT/NAME` of the source whose preview it is. */
+            preview_of?: string | null;
+            /** @description The branches that match its pattern of previews. */
+            previews: components["schemas"]["PreviewRow"][];
+            /** @description Why those are outdated or incomplete. */
+            previews_error?: string | null;
+            /** @description Why `target` is refused. */
+            problems: components["schemas"]["SourceProblem"][];
+            /** @description The caller that has last put it, and whose permissions it can't exceed. */
+            put_by: string;
+            /** @description The roles that are bound to it. */
+            roles: string[];
+            /** @description Its settings. */
+            settings: components["schemas"]["PutSource"];
+            /** @description Whether it is suspended. */
+            suspended: boolean;
+            suspended_until?: components["schemas"]["Time"] | null;
+        };
+        /** @description What a project, a workflow, a run or a step has spent. */
+        Spending: {
+            /** @description The workflow; empty for a whole project. */
+            job: string;
+            /** @description Its budget; empty if it has none. */
+            limits: {
+                [key: string]: number;
+            };
+            /** @description The amounts and limits in words. */
+            message: string;
+            /** @description Of a project's budget: `day`, `week` or `month`. */
+            period?: string | null;
+            /** @description The project. */
+            project: string;
+            /** @description What running steps have left of their estimates. */
+            reserved: {
+                [key: string]: number;
+            };
+            /**
+             * Format: int32
+             * @description The number of the run; none for several.
+             */
+            run?: number | null;
+            /** @description The amounts by name: `cost`, and what steps have reported. */
+            spent: {
+                [key: string]: number;
+            };
+            /** @description The step; empty for all. */
+            step: string;
+        };
+        /** @description Starts a backfill. */
+        StartBackfill: {
+            /** @description The first day or time, in the zone of the schedule, for example `2026-06-01`. */
+            from: string;
+            /** @description Values for inputs, instead of those of the trigger. */
+            inputs?: Record<string, never>;
+            /** @description The workflow. */
+            job: string;
+            /** @description Whether cached steps run too. */
+            no_cache?: boolean;
+            /**
+             * Format: int32
+             * @description How many runs may run at the same time; 1 by default.
+             */
+            parallel?: number | null;
+            /** @description The last day or time, inclusive. */
+            until: string;
+        };
         /** @description Restarts a server with the program that it has received. */
         StartProgram: {
             /** @description The SHA-256 of that program. */
@@ -4594,6 +5145,8 @@ export interface components {
             inputs?: Record<string, never>;
             /** @description The workflow. */
             job: string;
+            /** @description Cached steps run too, also those of the workflows that it starts. */
+            no_cache?: boolean;
         };
         /** @description A step of a run. */
         StepRow: {
@@ -4665,6 +5218,47 @@ export interface components {
             version: number;
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
+        };
+        /** @description A suspension. */
+        SuspendSource: {
+            /** @description Its duration [default: until it is resumed]. */
+            for?: string | null;
+        };
+        /** @description One attempt to apply a commit. */
+        SyncRow: {
+            /** @description The last change of its state. */
+            at: components["schemas"]["Time"];
+            /** @description The caller that has asked for it. */
+            by?: string | null;
+            /** @description `commit`, `drift`, `request` or `rollback`. */
+            cause: string;
+            /**
+             * Format: int32
+             * @description The number of planned changes.
+             */
+            changed: number;
+            /** @description The first of them, for example `update job web`. */
+            changes: string[];
+            /** @description The commit. */
+            commit: components["schemas"]["CommitRow"];
+            /**
+             * Format: int64
+             * @description Numbered from 1.
+             */
+            number: number;
+            /** @description Why it has failed. */
+            problems: components["schemas"]["SourceProblem"][];
+            /** @description `running`, `applied`, `blocked` (applied without pruning), `failed` or `superseded`. */
+            state: string;
+            /** @description Warnings about its files. */
+            warnings: string[];
+        };
+        /** @description A request for a sync. */
+        SyncSource: {
+            /** @description Only if the ID of the commit to apply starts with this. */
+            commit?: string | null;
+            /** @description Prune, however much that is. */
+            prune?: boolean;
         };
         /** @description New values of one task; absent ones stay. */
         TaskResize: {
@@ -4814,6 +5408,35 @@ export interface components {
         TransferRequest: {
             /** @description The new leader [default: the most up-to-date server]. */
             to?: string | null;
+        };
+        /** @description The nodes' part in cluster networks. */
+        TunnelList: {
+            /** @description All nodes, by name. */
+            items: components["schemas"]["TunnelRow"][];
+            /** @description The addresses of all cluster networks. */
+            range: string;
+        };
+        /** @description One node's part in cluster networks. */
+        TunnelRow: {
+            /** @description The addresses of its allocations that have not ended. */
+            addresses: number;
+            /** @description `kernel` or `userspace`; none if it can't take part. */
+            backend?: string | null;
+            /** @description Its addresses; none while it needs none. */
+            block?: string | null;
+            /** @description The addresses of ended ones, which are not free yet. */
+            held: number;
+            /** @description The node. */
+            node: string;
+            /**
+             * Format: int32
+             * @description The UDP port of its tunnel.
+             */
+            port?: number | null;
+            /** @description Why it takes no further members, or can't be reached. */
+            problem?: string | null;
+            /** @description Its public key, in Base64. */
+            public_key?: string | null;
         };
         /** @description A node whose volumes are missing from a list. */
         UnansweredNode: {
