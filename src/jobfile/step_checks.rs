@@ -26,8 +26,10 @@ const KEYS_WITH_EXPRESSIONS: [&str; 10] = [
     "config",
 ];
 /// The fields of `trigger` that a step can read, with some trigger.
-const TRIGGER_FIELDS: [&str; 8] =
-    ["kind", "time", "date", "at_ms", "job", "run", "version", "path"];
+const TRIGGER_FIELDS: [&str; 13] = [
+    "kind", "time", "date", "at_ms", "job", "run", "version", "path", "source", "ref", "commit",
+    "author", "subject",
+];
 
 /// Checks that the steps have no dependency cycle, and that expressions only read values that
 /// exist.
