@@ -1,5 +1,6 @@
 //! Tries a whole commit on a copy of the state, with the source's permissions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -106,6 +107,9 @@ impl CommitTrial {
         let planned =
             changes(&before, &self.id, &self.source, &contents.commit.id, &contents.wanted);
         let mut pending = planned.writes;
+        // A diff lists all that `sync --prune` would remove.
+        let orphans =
+            if self.reader.is_some() { self.earlier_orphans(&pending) } else { Vec::new() };
         let added = pending.iter().filter(|write| !self.source.items.contains_key(&write.key));
         let pruned = pending.iter().filter(|write| write.action == WriteAction::Prune);
         if self.source.items.len() + added.count() > SOURCE_OWNED_MAX + pruned.count() {
@@ -139,8 +143,24 @@ impl CommitTrial {
             let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
             self.plan.problems.push(note.into());
         }
-        let rows = self.plan.writes.iter().filter_map(|write| self.row(&before, contents, write));
+        let shown = self.plan.writes.iter().chain(&orphans);
+        let rows = shown.filter_map(|write| self.row(&before, contents, write));
         Ok(SyncPlan { rows: rows.collect(), ..self.plan })
+    }
+
+    /// The orphans that `writes` leave as they are.
+    fn earlier_orphans(&self, writes: &[ItemWrite]) -> Vec<ItemWrite> {
+        let written: BTreeSet<&ItemKey> = writes.iter().map(|write| &write.key).collect();
+        let items = self.source.items.iter();
+        items
+            .filter(|(key, item)| item.orphaned && !written.contains(*key))
+            .map(|(key, _)| ItemWrite {
+                key: key.clone(),
+                action: WriteAction::Orphan,
+                digest: 0,
+                checked: None,
+            })
+            .collect()
     }
 
     fn apply(&mut self, command: Command) -> Result<(), Problem> {

@@ -66,6 +66,7 @@ fn pruning_is_optional_and_waits_above_a_third() {
     shop.wait("shop", "synced", &second);
     commit(&["d"]);
     shop.push("blocked");
+    shop.orch("source diff shop").ok().says(&["orphan job b", "orphan job c"]);
     assert_eq!(stopped(), [true, false, false, false]);
     shop.orch("source sync shop --prune").ok();
     assert_eq!(stopped(), [true, true, true, false]);
