@@ -12,7 +12,7 @@ use crate::admission::{allow_existing, check_jobs, check_readers_in};
 use crate::context::Context;
 use crate::env::work::Cancellation;
 use crate::error::{Problem, UNCHECKED};
-use crate::from_state::{diff, job};
+use crate::from_state::{diff, expose, job, workflow_warnings};
 use crate::guard::Caller;
 use crate::jobfile::writer;
 use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
@@ -143,9 +143,23 @@ impl CommitTrial {
             let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
             self.plan.problems.push(note.into());
         }
+        self.warn_of_references();
         let shown = self.plan.writes.iter().chain(&orphans);
         let rows = shown.filter_map(|write| self.row(&before, contents, write));
         Ok(SyncPlan { rows: rows.collect(), ..self.plan })
+    }
+
+    /// Adds the warnings that depend on other jobs, once the state has all of the commit.
+    fn warn_of_references(&mut self) {
+        for write in &self.plan.writes {
+            if let WriteAction::Put(ItemContent::Job(spec)) = &write.action
+                && self.plan.warnings.len() < SYNC_DETAILS_KEPT
+            {
+                let (id, of_routes) = (spec.id(), expose::warnings(&self.state, spec));
+                self.plan.warnings.extend(of_routes.iter().map(|text| format!("job {id}: {text}")));
+                self.plan.warnings.extend(workflow_warnings::warnings(&self.state, spec, &[]));
+            }
+        }
     }
 
     /// The orphans that `writes` leave as they are.

@@ -88,3 +88,15 @@ fn the_benchmark_syncs_all_its_jobs() {
     assert!(rows[0]["value"] == 1.0 && rows[2]["value"] == 20.0, "{rows}");
     assert_eq!(rows[6]["what"], "all jobs changed: webhook to accepted");
 }
+
+#[test]
+fn a_sync_warns_of_a_missing_source_but_not_of_a_job_of_its_commit() {
+    let shop = Fixture::new(Cluster::start(1));
+    let ci = "{ job: ci, trigger: { push: shpo }, steps: { it: { job: web, set: { image: x } } } }";
+    shop.git.commit("Pipeline", &[("ci.yaml", ci)]);
+    let first = shop.start_web(0, "");
+    let status = shop.wait("shop", "synced", &first);
+    let warnings = &status["history"][0]["warnings"];
+    contains(warnings, "there is no source shop/shpo");
+    assert!(!warnings.to_string().contains("there is no job"), "{warnings}");
+}
