@@ -38,6 +38,9 @@ pub struct VariableRow {
 pub struct VariableWritten {
     /// The index of this write, for the next `?if_index=`.
     pub index: u64,
+    /// Set if a source owns the variable, and will undo the write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A revision of a variable.

@@ -5,9 +5,10 @@ use crate::model::name::JobId;
 use crate::model::role::Subject;
 use crate::model::source::{ItemKey, OwnedItem, SourceId, SourceSpec, SyncRecord, short_commit};
 use crate::model::time::Timestamp;
+use crate::model::variable::VariableKey;
 use crate::planner::sources::{health, job_health};
 use crate::state::State;
-use crate::state::sources::Source;
+use crate::state::sources::{Source, variable_item};
 use crate::view::source::{JobSource, PutSource, SourceItemRow, SourceRow, SourceStatus, SyncRow};
 use crate::view::time::Time;
 
@@ -170,6 +171,21 @@ pub(super) fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSo
     let owner = state.sources().owner(&job.project, &ItemKey::Job(job.name.clone()));
     let (id, item) = owner.filter(|(_, item)| !item.orphaned)?;
     let undoes_changes = state.sources().get(id)?.is_automatic(now) && item.reverted.is_none();
+    let warning = drift_warning(&format!("job {job}"), id, undoes_changes);
+    let written = state.job(job).and_then(|job| job.version(item.version));
+    let commit = written.and_then(|version| version.commit.as_deref()).map(Into::into);
+    Some(JobSource { name: id.name.to_string(), commit, undoes_changes, warning })
+}
+
+/// The warning for a write by hand, if a source owns the variable.
+pub(crate) fn variable_warning(state: &State, now: Timestamp, key: &VariableKey) -> Option<String> {
+    let item_key = variable_item(key);
+    let owner = state.sources().owner(key.0.project()?, &item_key);
+    let (id, _) = owner.filter(|(_, item)| !item.orphaned)?;
+    Some(drift_warning(&item_key.to_string(), id, state.sources().get(id)?.is_automatic(now)))
+}
+
+fn drift_warning(what: &str, id: &SourceId, undoes_changes: bool) -> String {
     let effect = if undoes_changes {
         let suspend = id.command("suspend");
         format!(
@@ -178,8 +194,5 @@ pub(super) fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSo
     } else {
         "whose next sync undoes changes by hand".to_owned()
     };
-    let warning = format!("job {job} belongs to source {}, {effect}", id.name);
-    let written = state.job(job).and_then(|job| job.version(item.version));
-    let commit = written.and_then(|version| version.commit.as_deref()).map(Into::into);
-    Some(JobSource { name: id.name.to_string(), commit, undoes_changes, warning })
+    format!("{what} belongs to source {}, {effect}", id.name)
 }

@@ -9,6 +9,7 @@ use super::{change, layer};
 use crate::api::context::{Context, INDEX_HEADER, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, PathParam, WholeBody};
+use crate::api::from_state::source::variable_warning;
 use crate::api::guard::{Caller, ProjectScope};
 use crate::api::page;
 use crate::api::permissions::{Route, route};
@@ -139,9 +140,11 @@ pub(crate) async fn write_variable(
     let expected = parse_precondition(query.if_index, &headers)?;
     let edit = VariableEdit::Put { value: value.to_vec(), json: query.json, lock: query.lock };
     let put = VariableChange::new((layer, path), edit, expected.index);
+    let now = context.consensus.state_time();
+    let warning = variable_warning(&context.consensus.views().borrow().state, now, &put.key);
     match expected.check(change(&context, &caller, key, put).await)?.reply {
         Reply::Variable { index } => {
-            Ok((etag(index), Json(VariableWritten { index })).into_response())
+            Ok((etag(index), Json(VariableWritten { index, warning })).into_response())
         }
         _ => Err(Problem::internal("unexpected reply from the state machine (bug)")),
     }

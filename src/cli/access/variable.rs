@@ -18,8 +18,8 @@ use crate::env::root_cause;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::variable::VariablePath;
-use crate::output::Cell;
 use crate::output::format::{age, bytes, job_name};
+use crate::output::{Cell, warn};
 use crate::view::query::{ListVariables, ReadVariable, WriteVariable};
 use crate::view::variable::{VariableRow, VariableWritten};
 
@@ -220,6 +220,9 @@ async fn put(
         call = call.parameter("lock", "false");
     }
     let written: VariableWritten = context.client.json(call.hint(HINT)).await?;
+    if let Some(warning) = &written.warning {
+        warn(warning);
+    }
     context.output.value(&written, || format!("{path} written (index {})", written.index))
 }
 

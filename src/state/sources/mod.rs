@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::previews::PreviewStep;
 pub use self::table::{Source, SourceTable};
-pub use self::write::{ItemContent, ItemWrite, WriteAction};
+pub use self::write::{ItemContent, ItemWrite, WriteAction, variable_item};
 use super::Command;
 use crate::model::certificate::RawBytes;
 use crate::model::source::{SourceId, SourceSpec, SyncRecord, SyncRequest};

@@ -28,7 +28,7 @@ pub enum ItemContent {
     Job(Arc<JobSpec>),
 }
 
-pub(super) fn variable_item((layer, path): &VariableKey) -> ItemKey {
+pub fn variable_item((layer, path): &VariableKey) -> ItemKey {
     let job = if let Layer::Job(job) = layer { Some(job.name.clone()) } else { None };
     ItemKey::Variable(job, path.clone())
 }

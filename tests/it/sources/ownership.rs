@@ -73,3 +73,12 @@ fn pruning_is_optional_and_waits_above_a_third() {
     // Only purging a job removes volumes.
     assert_eq!(shop.job("b")["purged"], false);
 }
+
+#[test]
+fn writing_a_variable_of_a_source_warns() {
+    let shop = Fixture::new(Cluster::start(1));
+    shop.git.commit("Variables", &[("variables.yaml", "variables: { level: info }")]);
+    shop.start_web(0, "");
+    shop.orch("var put level debug").ok().says(&["variable level belongs to source shop"]);
+    assert!(!shop.orch("var put level debug --job web").ok().stderr.contains("source"));
+}
