@@ -249,6 +249,22 @@ fn a_rollback_holds_until_a_newer_commit() {
 }
 
 #[test]
+fn a_refused_rollback_is_not_retried_and_keeps_an_earlier_hold() {
+    let mut f = Fixture::new(false);
+    for commit in ["1", "2", "3"] {
+        f.push(commit, &[]);
+    }
+    for hold in [None, Some("2")] {
+        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()) });
+        let failed = SyncRecord { state: SyncState::Failed, ..f.record("1".into()) };
+        f.step(SyncStep::Record(failed.into())).unwrap();
+        assert_eq!((f.due(), f.source().hold.as_deref()), (NextSync::Idle, hold));
+        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("2".into()) });
+        f.push("3", &[]);
+    }
+}
+
+#[test]
 fn only_a_soaked_commit_is_taken_and_never_an_older_one() {
     let mut f = Fixture::new(false);
     let taken = |f: &Fixture, head: Option<&str>| {

@@ -43,6 +43,7 @@ impl ApplyContext<'_> {
             SyncStep::Decline(why) => {
                 (source.request, source.declined) = (None, Some(why.clone()));
                 source.supersede();
+                source.abandon_rollback();
             }
             SyncStep::Record(record) => self.record_sync(id, &mut source, record),
             SyncStep::Health(_, is_healthy) => {
@@ -85,6 +86,9 @@ impl ApplyContext<'_> {
         push_bounded(&mut source.history, record.clone());
         if source.target() == Some(commit.id.as_str()) {
             source.failure = has_failed.then(|| record.clone());
+            if has_failed {
+                source.abandon_rollback();
+            }
         }
         if !has_failed && source.synced() != Some(commit.id.as_str()) {
             source.leave_commit(self.stamp.at);

@@ -101,6 +101,16 @@ impl Source {
         }
     }
 
+    /// Ends a rollback that has written nothing. The source stays at the commit that it runs, since
+    /// the newest may be the one that an earlier rollback has left.
+    pub(super) fn abandon_rollback(&mut self) {
+        let synced = self.synced().map(str::to_owned);
+        if self.hold.is_some() && synced.is_some() && self.hold != synced {
+            self.hold = if synced == self.head { None } else { synced };
+            self.failure = None;
+        }
+    }
+
     /// Starts an epoch. With the log's index, it differs from those of a removed source.
     pub(super) fn next_epoch(&mut self, index: u64) {
         self.epoch = index.max(self.epoch + 1);

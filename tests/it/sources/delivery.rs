@@ -60,6 +60,7 @@ fn a_rollback_holds_until_a_newer_commit_and_needs_its_commit() {
     shop.orch(&format!("source rollback shop --to {second}"))
         .code(1)
         .says(&["push a branch at it"]);
+    shop.push("synced");
     shop.assert_release("three");
 }
 
