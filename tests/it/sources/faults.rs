@@ -37,6 +37,21 @@ fn faults_of_the_repository_leave_what_runs_alone_and_the_newest_commit_wins() {
 }
 
 #[test]
+fn a_webhook_restarts_a_poll_that_hangs() {
+    let shop = Fixture::new(Cluster::start(1));
+    shop.start_web(0, "--every 1h");
+    shop.git.state().fault = Some(GitFault::Slow);
+    for _ in 0..2 {
+        let requests = shop.git.state().requests;
+        shop.poll("shop");
+        shop.wait_for_request(requests);
+    }
+    // After a timeout of the first poll, it would be unreachable.
+    assert_eq!(shop.wait_for("shop", "a status", |_| true)["state"], "synced");
+    shop.git.state().fault = None;
+}
+
+#[test]
 fn a_new_leader_finishes_a_sync() {
     let mut shop = Fixture::new(Cluster::start(3));
     shop.cluster.agent("n1", &["--runtime", "process"]);
