@@ -68,6 +68,19 @@ fn describe_fetch(error: GitError) -> String {
     }
 }
 
+fn missing_ref(name: &str) -> String {
+    let remedy = if name == "HEAD" {
+        "push its default branch, or name another with --ref"
+    } else if name.starts_with("origin/") {
+        "remove origin/ from --ref"
+    } else if name.len() >= 7 && name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        "to pin a commit, push a tag at it and name that with --ref"
+    } else {
+        "push it, or change --ref"
+    };
+    format!("the repository has no branch or tag {name}; {remedy}")
+}
+
 impl Repository {
     pub(super) fn new(context: &Context, id: &SourceId) -> Self {
         Self { context: context.clone(), id: id.clone(), remote: None }
@@ -110,9 +123,7 @@ impl Repository {
         let listed = remote.list_refs(&names).await.map_err(describe)?;
         match names.iter().find_map(|name| listed.get(name)) {
             Some(commit) => Ok(Some(commit.to_string())),
-            None => {
-                Err(format!("the repository has no branch or tag {name}; push it, or change --ref"))
-            }
+            None => Err(missing_ref(name)),
         }
     }
 
@@ -181,4 +192,21 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
         }
     }
     contents
+}
+
+#[cfg(test)]
+mod tests {
+    use super::missing_ref;
+
+    #[test]
+    fn a_missing_ref_has_the_remedy_for_its_form() {
+        for (name, remedy) in [
+            ("HEAD", "default branch"),
+            ("origin/main", "remove origin/"),
+            ("3f2a91c", "push a tag"),
+            ("main", "push it"),
+        ] {
+            assert!(missing_ref(name).contains(remedy), "{name}");
+        }
+    }
 }
