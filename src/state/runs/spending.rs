@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::cancel::StopMode;
+use crate::limits::STEPS_MAX;
 use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::name::{AllocId, ProjectName};
 use crate::model::project::ProjectState;
@@ -194,6 +195,9 @@ impl ApplyContext<'_> {
         let attempt = alloc.grant.attempt.as_ref().filter(|_| !self.state.is_format_2())?;
         let (run, now, mut total) = (run_of(alloc), self.stamp.at, Amounts::default());
         alloc.tasks.values().for_each(|task| total.add_all(&task.usage));
+        // An attempt that fails before its first report does not show what the step spends.
+        let is_typical = alloc.status == AllocStatus::Complete
+            || (alloc.status == AllocStatus::Failed && !total.is_empty());
         let mut meter = match self.state.budgets.take_meter(alloc.id) {
             Some(meter) => Arc::unwrap_or_clone(meter),
             None if total.is_empty() || !self.is_open_attempt(alloc) => return None,
@@ -231,7 +235,7 @@ impl ApplyContext<'_> {
             }
             self.handle_exhausted(&run, &refusal);
         } else if alloc.desired == Desired::Run
-            && matches!(alloc.status, AllocStatus::Complete | AllocStatus::Failed)
+            && is_typical
             && let Some(known) = self.state.runs.get(&run).cloned()
         {
             // Not one beyond a limit: with that estimate, the step would never start again.
@@ -378,6 +382,30 @@ impl ApplyContext<'_> {
         self.release_later(id, true);
     }
 
+    /// If these limits would help no step that waits for the account: a total that would.
+    fn missing_total(&self, id: &AccountId, limits: &Amounts) -> Option<(Amount, String)> {
+        let queue = self.state.budgets.queues.get(&(true, id.clone()))?;
+        let (account, budget) = (self.load_account(id), self.state.budget_of(id)?);
+        let (mut next, mut totals) = (queue.get_min(), Vec::new());
+        while let Some(cell) = next {
+            self.work.add(4 * cost::ROW);
+            let estimate = self.state.estimate_of(&cell.0, cell.1);
+            let name = account.shortfall(&budget, &estimate).filter(|it| it.is_exhausted)?.name;
+            let total = account.spent.get(&name).plus(estimate.get(&name));
+            if total <= limits.get(&name)
+                || !self.waits_for_budget(cell)
+                || totals.len() == STEPS_MAX
+            {
+                return None;
+            }
+            totals.push((total, name));
+            // The cells of a step have the same estimate.
+            let last: CellId = (cell.0.clone(), cell.1, u32::MAX);
+            next = queue.range(last..).next();
+        }
+        totals.into_iter().min()
+    }
+
     pub(crate) fn raise_budget(
         &mut self,
         run: &RunId,
@@ -404,6 +432,9 @@ impl ApplyContext<'_> {
                     "{name} of {id} has the limit {limit}; name a higher total"
                 ));
             }
+        }
+        if let Some((total, name)) = self.missing_total(&id, limits) {
+            return invalid(format!("{id} would still wait; raise it to at least {name}={total}"));
         }
         let mut account = self.load_account(&id);
         account.raised.raise_to(limits);

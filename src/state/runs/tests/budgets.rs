@@ -206,3 +206,29 @@ fn computed_resources_and_services_have_their_price() {
     played.succeed(a);
     assert_eq!(spent(&played, "w.1"), "cost=10");
 }
+
+#[test]
+fn a_failure_before_any_report_is_no_estimate() {
+    let mut played = started(
+        "budget: { cost: 10 }, steps: { a: { run: x, retry: 1, matrix: { i: [0, 1, 2] } } }",
+    );
+    set_price(&mut played, 4);
+    let [first] = played.place_as(["a.0"]);
+    played.wait(Millis::from_secs(1));
+    spend(&mut played, first, AllocStatus::Failed, "");
+    played.wait(Millis::from_secs(60));
+    played.apply(BudgetChange::Check.into());
+    assert_eq!(played.place().len(), 1);
+}
+
+#[test]
+fn an_approval_that_helps_no_waiting_step_is_refused() {
+    let mut played = started(
+        "budget: { cost: 5, tokens: 10, else: approve }, steps: { \
+         a: { run: x, estimate: { tokens: 90 } }, b: { run: x, estimate: { tokens: 20 } } }",
+    );
+    played.place_as([]);
+    let raised = ["cost=800", "tokens=19", "tokens=20"].map(|to| raise(&mut played, None, to));
+    assert_eq!(raised, [false, false, true]);
+    played.place_as(["b"]);
+}
