@@ -144,6 +144,9 @@ const WORKFLOW_SYNONYMS: &[(&str, &str, &str)] = &[
     ("needs", "shell", "command, for example [bash, -c, SCRIPT], instead of run"),
     ("steps", "retry", "retry in a step, or retries in a batch job"),
     ("steps", "overlap", "overlap under trigger"),
+    ("steps", "pause_after", "pause_after under trigger"),
+    ("needs", "memoize", "cache"),
+    ("for", "maxAge", "for"),
     ("missed", "catchup", "missed"),
 ];
 

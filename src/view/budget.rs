@@ -38,6 +38,8 @@ pub struct CostReport {
     pub since: Time,
     /// The unit of `cost`, from `orch/prices`; may be empty.
     pub currency: String,
+    /// Whether `orch/prices` is set; if not, `cost` has only what steps report.
+    pub has_prices: bool,
     /// The sums since then.
     pub total: BTreeMap<String, f64>,
     /// The cost in this calendar month.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use crate::api::projects::usage::prices;
 use crate::limits::COST_RUNS_SHOWN;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
@@ -17,7 +18,13 @@ use crate::view::budget::{CostReport, Spending};
 fn describe(spent: &Amounts, limits: &Amounts) -> String {
     let limited = limits.0.iter().map(|(name, max)| format!("{name} {} of {max}", spent.get(name)));
     let others = spent.0.iter().filter(|(name, _)| !limits.0.contains_key(*name));
-    let others = others.map(|(name, amount)| format!("{name} {amount}"));
+    let stem = |name: &str| name.to_ascii_lowercase().trim_end_matches('s').to_owned();
+    let others = others.map(|(name, amount)| {
+        match limits.0.keys().find(|limit| stem(limit) == stem(name)) {
+            Some(limit) => format!("{name} {amount} (not limited; did you mean {limit}?)"),
+            None => format!("{name} {amount}"),
+        }
+    });
     limited.chain(others).collect::<Vec<_>>().join(", ")
 }
 
@@ -129,6 +136,7 @@ pub(crate) fn report(
         ),
         since: since.into(),
         currency,
+        has_prices: prices(state).is_some(),
         total: total.numbers(),
         month: month.as_f64(),
         projection,
@@ -142,6 +150,14 @@ pub(crate) fn report(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::workflow::budget::parse_usage;
+
+    #[test]
+    fn a_name_that_just_misses_a_limit_is_marked() {
+        let found = describe(&parse_usage("Token=7\ntokens_in=2").0, &parse_usage("tokens=5").0);
+        let wanted = "tokens 0 of 5, Token 7 (not limited; did you mean tokens?), tokens_in 2";
+        assert_eq!(found, wanted);
+    }
 
     #[test]
     fn the_projection_continues_the_daily_average() {

@@ -11,6 +11,7 @@ use crate::limits::ENDED_ALLOCATIONS_KEPT_PER_REPLICA;
 use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId};
+use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
 use crate::state::{Job, State};
@@ -96,23 +97,30 @@ impl LogSelector {
             .cloned()
             .collect();
         if allocs.is_empty() {
-            let why = self.empty_reason(id, job);
+            let why = self.empty_reason(state, id, job);
             return Err(Problem::new(StatusCode::NOT_FOUND, "not_found", why));
         }
         Ok(allocs)
     }
 
-    fn empty_reason(&self, id: &JobId, job: &Job) -> String {
+    fn empty_reason(&self, state: &State, id: &JobId, job: &Job) -> String {
         let what = self.index.map_or_else(|| id.to_string(), |index| format!("{id}.{index}"));
         let mut steps = job.spec().workflow.iter().flat_map(|workflow| &workflow.steps);
         let child = steps.find_map(|step| match &step.action {
             StepAction::Job(starts) => Some(starts.id(id)),
             StepAction::Task(_) | StepAction::Gate(_) => None,
         });
+        let run = self.index.map(|number| RunId { job: id.clone(), number });
+        let has_ended =
+            run.is_some_and(|run| state.runs().get(&run).is_some_and(|it| !it.active()));
         match (self.version, child) {
             (None, Some(child)) => format!(
                 "{what} has no logs of its own; for a job that a step starts, use: orch logs {child} \
                  --all"
+            ),
+            (None, None) if has_ended => format!(
+                "{what} has ended without logs; those of a cached step are in the run that its \
+                 result is from, see: orch runs status {what}"
             ),
             (None, None) => format!("{what} has no logs: it has not been placed yet"),
             (Some(version), _) => format!(

@@ -178,6 +178,7 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
             if let Some(budget) = limits.request() {
                 let call = ApiCall::new(Method::PATCH, ["projects", name.as_str(), "budget"]);
                 client.send(call.json(&budget)?.hint(HINT)).await?;
+                budget::warn_of_missing_prices(&name, &budget, context).await;
                 let text = format!("changed the budget; see it with: orch runs --costs -p {name}");
                 if ask == ProjectRequest::default() {
                     changed(&status(&name, context).await?.row, context, text)?;

@@ -26,6 +26,7 @@ impl Workflow {
             found.extend(matrix_warning(step));
             if let StepAction::Task(task) = &step.action {
                 found.extend(task_warnings(task));
+                found.extend(script_warnings(task));
                 found.extend(retry_warning(step, task));
             }
             found.dedup();
@@ -241,6 +242,30 @@ fn matrix_warning(step: &Step) -> Option<String> {
         "matrix.{name} is a dimension like the others, and neither adds nor removes cells; list the \
          wanted combinations as maps in one dimension"
     ))
+}
+
+/// Mistakes in `run` that the shell does not report, or not by their cause.
+fn script_warnings(step: &TaskStep) -> Vec<String> {
+    let script = step.run.as_deref().unwrap_or_default();
+    let mut found = Vec::new();
+    let overwrites = script.match_indices("ORCH_USAGE").any(|(at, _)| {
+        let before = script[..at].trim_end_matches(['$', '{', '"', ' ']);
+        before.ends_with('>') && !before.ends_with(">>")
+    });
+    if overwrites {
+        found.push("run overwrites $ORCH_USAGE, which loses earlier amounts; use >>".to_owned());
+    }
+    let has_questions = step.spec.tasks.iter().any(|task| !task.options.step.questions.is_empty());
+    if script.contains("$ORCH_ASK") && !has_questions {
+        found.push("run uses $ORCH_ASK, which is not set without questions; add them".to_owned());
+    }
+    for (theirs, own) in [("ds}}", "trigger.date"), ("inputs.parameters.", "inputs.NAME")] {
+        let text = script.replace("${{", "").replace(' ', "");
+        if text.split("{{").skip(1).any(|rest| rest.starts_with(theirs)) {
+            found.push(format!("run has {{{{ }}}}, which is not filled in; use ${{{{ {own} }}}}"));
+        }
+    }
+    found
 }
 
 fn task_warnings(step: &TaskStep) -> Vec<String> {

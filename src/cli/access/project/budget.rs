@@ -2,8 +2,12 @@
 
 use clap::Args;
 
-use crate::model::workflow::budget::{Amount, parse_threshold};
-use crate::view::budget::SetBudget;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::model::name::ProjectName;
+use crate::model::workflow::budget::{Amount, COST, parse_threshold};
+use crate::output::warn;
+use crate::view::budget::{CostQuery, CostReport, SetBudget};
 
 #[derive(Debug, Args)]
 pub(super) struct BudgetFlags {
@@ -39,5 +43,24 @@ impl BudgetFlags {
             otherwise: self.budget_else,
         };
         (ask != SetBudget::default()).then_some(ask)
+    }
+}
+
+/// Warns of a limit on cost that resources don't count for.
+pub(super) async fn warn_of_missing_prices(name: &ProjectName, ask: &SetBudget, context: &Context) {
+    if !matches!(ask.limits.get(COST), Some(Some(_))) {
+        return;
+    }
+    let query = CostQuery {
+        project: Some(name.to_string()),
+        job: None,
+        since: None,
+        consistency: context.consistency,
+    };
+    // The budget is set, also if the caller may not read costs.
+    let report: Option<CostReport> =
+        context.client.json(ApiCall::get(["costs"]).query(&query)).await.ok();
+    if report.is_some_and(|report| !report.has_prices) {
+        warn("cost counts only what steps report; set orch/prices to count resources");
     }
 }

@@ -3,6 +3,7 @@
 use clap::Args;
 use reqwest::Method;
 
+use super::follow::retry_command;
 use super::{AnswerArgs, NameValue, RunSelector, answer, resolve_run, write};
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -63,8 +64,12 @@ pub(super) async fn approve(args: ApproveArgs, context: &Context) -> Outcome {
     let call = ApiCall::new(Method::POST, ["runs", &name, "budget"]).query(&write(&job));
     let status: RunStatus = context.client.json(call.json(&body)?.hint("orch runs")).await?;
     context.output.value(&status, || {
-        let next = if status.row.state == "failed" { "retry" } else { "status" };
-        format!("raised the budget of {job}.{run}; continue with: orch runs {next} {job}.{run}")
+        let next = if status.row.ended_at.is_some() {
+            retry_command(&job, run, &status)
+        } else {
+            format!("orch runs status {job}.{run}")
+        };
+        format!("raised the budget of {job}.{run}; continue with: {next}")
     })?;
     Ok(Exit::DONE)
 }

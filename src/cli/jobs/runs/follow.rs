@@ -70,9 +70,16 @@ pub(crate) async fn wait_for_end(
         }
     }
     if status.row.state == "failed" {
-        note(&format!("  try: orch logs {job}.{run}; orch runs retry {job}.{run}"));
+        note(&format!("  try: orch logs {job}.{run}; {}", retry_command(job, run, &status)));
     }
     Ok(Some(status))
+}
+
+/// The command that continues a run that has ended. It can fail without a step, as by its budget.
+pub(super) fn retry_command(job: &JobId, run: u32, status: &RunStatus) -> String {
+    let is_done =
+        status.tree.iter().all(|step| matches!(step.state.as_str(), "succeeded" | "skipped"));
+    format!("orch runs retry {job}.{run}{}", if is_done { " --from STEP" } else { "" })
 }
 
 /// Prints the steps whose state has changed.
@@ -84,6 +91,11 @@ fn print_changes(status: &RunStatus, shown: &mut BTreeMap<String, String>) {
                 .last_failure
                 .as_deref()
                 .unwrap_or_else(|| legacy::without_countdown(&step.message)),
+            // A matrix has no message of its own when its cells wait for a budget.
+            "running" if step.message.is_empty() => {
+                let waiting = step.shown.iter().find(|cell| cell.state == "waiting");
+                waiting.map_or("", |cell| cell.message.as_str())
+            }
             _ => &step.message,
         };
         let text = match (step.state.as_str(), message) {
