@@ -246,7 +246,7 @@ impl Runtime for Docker {
         async {
             self.anonymous.adopt_unlabelled(&self.engine, owner).await?;
             // A listing follows the end of containers.
-            self.networks.remove_unused(&self.engine, owner).await;
+            self.networks.remove_unused(&self.engine, owner, &self.settings.network).await;
             self.files.remove_unused(&self.engine, owner).await;
             let list = self.list_sized(owner, false).await?;
             let list: Vec<ListedTask> = list.into_iter().map(|(found, _)| found).collect();

@@ -17,6 +17,7 @@ use super::cluster_network::{self, ClusterMember};
 use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
 use super::{owners, reuse};
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
+use crate::agent::overlay::ClusterNetwork;
 use crate::agent::runtime::RuntimeError;
 use crate::env::net::own_addresses;
 use crate::model::address::AddressRange;
@@ -90,15 +91,22 @@ impl SharedNetworks {
     }
 
     /// Removes the networks that no container uses any more.
-    pub(super) async fn remove_unused(&self, engine: &Engine, owner: &TaskOwner) {
+    pub(super) async fn remove_unused(
+        &self,
+        engine: &Engine,
+        owner: &TaskOwner,
+        cluster: &ClusterNetwork,
+    ) {
         if !self.is_used() {
             return;
         }
         let _turn = self.lock.lock().await;
         let mut left = false;
         for name in own(&all(engine).await.unwrap_or_default(), owner) {
+            // Ended containers are kept for their logs, and must not keep the range's route.
+            let with_ended = name != cluster_network::CLUSTER || !cluster.is_released();
             let used =
-                engine.list(true, false, &[("network".to_owned(), vec![name.clone()])]).await;
+                engine.list(with_ended, false, &[("network".to_owned(), vec![name.clone()])]).await;
             if used.is_ok_and(|containers| containers.is_empty()) {
                 if let Err(error) = engine.remove_network(&name).await.map_err(error) {
                     tracing::debug!(name, %error, "can't remove a network without containers");

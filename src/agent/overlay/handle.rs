@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use orch_overlay::Overlay;
@@ -33,9 +34,15 @@ pub(crate) struct ClusterNetwork {
     pub(crate) range: watch::Sender<Option<NetworkRange>>,
     /// A replica needs them.
     pub(super) wanted: Arc<Notify>,
+    pub(super) released: Arc<AtomicBool>,
 }
 
 impl ClusterNetwork {
+    /// Whether the leader has confirmed that the node has no block, so that no member restarts.
+    pub(crate) fn is_released(&self) -> bool {
+        self.released.load(Ordering::SeqCst)
+    }
+
     /// Waits until the data path has an allocation's address.
     pub(crate) async fn ready(
         &self,

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use orch_overlay::{Backend, Network, Overlay, Peer, Topology};
 use tokio::sync::watch;
@@ -157,6 +158,7 @@ impl NodeNetwork {
     /// Retries what has failed, repairs the host, and rotates the key.
     pub(super) fn maintain(&mut self) -> io::Result<()> {
         let Some(topology) = self.topology.clone() else { return Ok(()) };
+        self.parts.handle.released.store(topology.own.block.is_none(), Ordering::SeqCst);
         let result = match topology.own.block {
             Some(block) => self.converge(block, &topology),
             None => self.uninstall().and_then(|()| self.expire_failure(topology.own.range)),
