@@ -18,7 +18,7 @@ use crate::files;
 use crate::guard::ProjectScope;
 use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
 use crate::model::cluster_network::topology::PathResult;
-use crate::model::cluster_network::{AddressBlock, NetworkId};
+use crate::model::cluster_network::{AddressBlock, COLLISION_ATTRIBUTE, NetworkId};
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
 use crate::permissions::{Route, route};
@@ -106,6 +106,7 @@ fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
         node.network_support().err(),
         (host.is_some() && tunnel.is_none()).then_some("no valid key announced"),
         state.networks().shortage(&node.name),
+        node.attributes.get(COLLISION_ATTRIBUTE).map(String::as_str),
     ];
     TunnelRow {
         node: node.name.to_string(),

@@ -20,6 +20,8 @@ pub mod topology;
 
 /// The node attribute with the WireGuard implementation, or with `no: ` and the reason.
 pub const SUPPORT_ATTRIBUTE: &str = "network.cluster";
+/// The node attribute that describes a collision with a route that came after the data path.
+pub const COLLISION_ATTRIBUTE: &str = "network.collision";
 /// The attribute of nodes whose host runs a proxy.
 pub const PROXY_ATTRIBUTE: &str = "network.proxy";
 

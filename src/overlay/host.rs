@@ -114,7 +114,10 @@ impl Overlay {
             return Err(io::Error::other(format!("{block} is not a valid block of {range}")));
         }
         let claim = claim()?;
-        routing::check_range(range)?;
+        // A route that came later must not turn a restart into an outage.
+        if !routing::is_installed(range)? {
+            routing::check_range(range)?;
+        }
         let (peers, networks) = (usable_peers(&config, topology), topology.networks.clone());
         let mut host =
             HostState { config, tunnel: None, mtu: MTU, peers, networks, installed: None };

@@ -88,6 +88,17 @@ pub(crate) fn install(config: &Config, tunnel: u32, bridge: Option<u32>) -> io::
     Ok(())
 }
 
+/// Whether an earlier process has left its routes for this range.
+pub(crate) fn is_installed(range: Ipv4Net) -> io::Result<bool> {
+    Ok(dump(RTM_GETROUTE)?.iter().any(|reply| {
+        let Some([_, prefix, _, _, _, PROTOCOL, _, RTN_UNREACHABLE]) = array_at(reply, 0) else {
+            return false;
+        };
+        let to = Attributes::after(12, reply).array::<4>(RTA_DST);
+        prefix == range.prefix_len() && to == Some(range.network().octets())
+    }))
+}
+
 pub(crate) fn remove() -> io::Result<()> {
     for mut found in dump(RTM_GETROUTE)? {
         if found.get(5) == Some(&PROTOCOL)

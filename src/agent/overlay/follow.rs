@@ -31,7 +31,7 @@ use crate::rpc::v1::networks_client::NetworksClient;
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which rules and routes that other programs have removed are restored.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval at which a range that collides with a route is checked again.
+/// Interval at which a range that is in use, or collides with a route, is checked again.
 const COLLISION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps this node on its cluster networks.
@@ -105,7 +105,7 @@ impl NetworkFollower {
             if !self.is_needed {
                 self.handle.wanted.notified().await;
             }
-            tokio::join!(self.maintain(), self.follow(servers));
+            tokio::join!(self.maintain(), self.watch_routes(), self.follow(servers));
         };
         tokio::join!(self.watch_range(), take_part);
     }
@@ -118,6 +118,18 @@ impl NetworkFollower {
             tokio::select! {
                 _ = ranges.changed() => {}
                 () = tokio::time::sleep(COLLISION_INTERVAL), if collides => {}
+            }
+        }
+    }
+
+    async fn watch_routes(&self) {
+        loop {
+            tokio::time::sleep(COLLISION_INTERVAL).await;
+            let is_used = self.node.lock().await.is_used();
+            if is_used || self.spec.borrow().network_support().is_err() {
+                let range = *self.handle.range.borrow();
+                // A collision shows in the node's attributes.
+                let _ = self.on_node(move |node| node.check_range(range)).await;
             }
         }
     }

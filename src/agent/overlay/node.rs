@@ -16,7 +16,7 @@ use crate::clock::SharedClock;
 use crate::limits::NODE_TEXT_CHARS_MAX;
 use crate::model::cluster_network::topology::{NetworkMember, NodeTopology};
 use crate::model::cluster_network::{
-    AddressBlock, NetworkRange, NetworkSettings, SUPPORT_ATTRIBUTE, Tunnel,
+    AddressBlock, COLLISION_ATTRIBUTE, NetworkRange, NetworkSettings, SUPPORT_ATTRIBUTE, Tunnel,
 };
 use crate::model::node::NodeSpec;
 use crate::model::time::{Millis, Timestamp};
@@ -36,6 +36,17 @@ pub(super) fn set_support(spec: &watch::Sender<NodeSpec>, support: Result<Backen
     value.truncate(value.floor_char_boundary(NODE_TEXT_CHARS_MAX));
     spec.send_if_modified(|spec| {
         spec.attributes.insert(SUPPORT_ATTRIBUTE.to_owned(), value.clone()) != Some(value)
+    });
+}
+
+fn set_collision(spec: &watch::Sender<NodeSpec>, why: Option<&str>) {
+    spec.send_if_modified(|spec| match why {
+        Some(why) => {
+            let mut value = why.replace(char::is_control, " ");
+            value.truncate(value.floor_char_boundary(NODE_TEXT_CHARS_MAX));
+            spec.attributes.insert(COLLISION_ATTRIBUTE.to_owned(), value.clone()) != Some(value)
+        }
+        None => spec.attributes.remove(COLLISION_ATTRIBUTE).is_some(),
     });
 }
 
@@ -120,14 +131,16 @@ impl NodeNetwork {
         self.is_installed || self.failed.is_some()
     }
 
-    /// Keeps members off a node without a data path while the range collides with a route.
+    /// Keeps members off a node without a data path while the range collides with a route. A node
+    /// that has one only reports it. `range` counts until there is a topology.
     pub(super) fn check_range(&self, range: Option<NetworkRange>) -> io::Result<()> {
-        if self.is_used() {
-            return Ok(());
-        }
+        let range = self.topology.as_ref().map(|known| known.own.range).or(range);
         let checked = range.map_or(Ok(()), |range| orch_overlay::check_range(range.net()));
         let why = checked.as_ref().err().map(ToString::to_string);
-        set_support(&self.parts.spec, why.as_deref().map_or(Ok(self.parts.backend), Err));
+        set_collision(&self.parts.spec, why.as_deref().filter(|_| self.overlay.is_some()));
+        if !self.is_used() {
+            set_support(&self.parts.spec, why.as_deref().map_or(Ok(self.parts.backend), Err));
+        }
         checked
     }
 
@@ -151,8 +164,14 @@ impl NodeNetwork {
         if std::mem::take(&mut self.is_revoked) {
             self.keys = None;
         }
+        let has_block = topology.own.block.is_some();
         (self.topology, self.is_dirty) = (Some(Arc::new(topology)), true);
-        self.maintain()
+        self.maintain()?;
+        if !has_block {
+            // The range may be new. A collision shows in the node's attribute.
+            let _ = self.check_range(None);
+        }
+        Ok(())
     }
 
     /// Retries what has failed, repairs the host, and rotates the key.
@@ -281,7 +300,7 @@ mod tests {
         let [host, _peer] = TestHost::pair(Backend::Userspace).expect("namespaces need root");
         let dir = tempfile::tempdir().unwrap();
         let spec = watch::Sender::new(NodeSpec::clone(&Node::example("n1")));
-        let node = NodeNetwork::load(NodeParts {
+        let mut node = NodeNetwork::load(NodeParts {
             settings: NetworkSettings::default(),
             backend: Backend::Userspace,
             file: dir.path().join(saved::FILE),
@@ -295,5 +314,13 @@ mod tests {
         assert!(spec.borrow().network_support().unwrap_err().contains("10.77.0.0/16 dev eth0"));
         host.namespace.enter(|| node.check_range(Some(NetworkRange::default()))).unwrap();
         assert_eq!(spec.borrow().network_support(), Ok("userspace"));
+
+        let mut own = NodeTopology::default().own;
+        own.range = "10.77.4.0/22".parse().unwrap();
+        let update =
+            v1::NetworkUpdate { own: rpc::pack(&own).unwrap().into(), ..Default::default() };
+        assert!(!node.parts.handle.is_released());
+        host.namespace.enter(|| node.update(&update)).unwrap();
+        assert!(spec.borrow().network_support().is_err() && node.parts.handle.is_released());
     }
 }

@@ -75,6 +75,15 @@ impl Controller for NetworkService {
         if views.wait_for(|view| view.state.format() >= THIRD).await.is_err() {
             return Ok(());
         }
+        let state = views.borrow().state.clone();
+        if !state.networks().hosts().is_empty() && state.networks().range() != range {
+            tracing::warn!(
+                "--network-range {range} has no effect while {} is in use; stop all jobs on \
+                 cluster networks, and remove lost nodes",
+                state.networks().range()
+            );
+        }
+        drop(state);
         let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
         loop {
             let mut hub = shared.hub.clone().lock_owned().await;
