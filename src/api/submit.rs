@@ -11,7 +11,7 @@ use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use super::from_state::job::warnings;
-use super::from_state::{expose, workflow_warnings};
+use super::from_state::{expose, network_warnings, workflow_warnings};
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
@@ -164,13 +164,19 @@ pub(super) async fn submit_jobs(
         match state.find_cycle(&jobs.iter().collect::<Vec<_>>()) {
             Some(circle) => Err(Problem::invalid(cycle_message(&circle))),
             None => {
-                let of_job = |job| workflow_warnings::warnings(&state, job, &jobs);
-                let of_workflows: Vec<_> = jobs.iter().map(of_job).collect();
-                Ok((jobs, of_workflows))
+                let of_job = |job| {
+                    [
+                        workflow_warnings::warnings(&state, job, &jobs),
+                        network_warnings::warnings(&state, job, &jobs),
+                    ]
+                    .concat()
+                };
+                let of_file: Vec<_> = jobs.iter().map(of_job).collect();
+                Ok((jobs, of_file))
             }
         }
     });
-    let (mut jobs, of_workflows) = checked.await??;
+    let (mut jobs, of_file) = checked.await??;
     for job in &jobs {
         check_exists(&context, &caller, &job.project).await?;
     }
@@ -214,7 +220,7 @@ pub(super) async fn submit_jobs(
             version,
             changed,
             warnings: [
-                of_workflows[i].clone(),
+                of_file[i].clone(),
                 images[i].warnings.clone(),
                 warn(&context, spec, bytes).await?,
             ]

@@ -132,9 +132,10 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("exec", "command"),
 ];
 
-/// Keys that other systems have in workflows: a key that is valid in the same place, theirs, and
+/// Keys that other systems have in one section: a key that is valid in the same place, theirs, and
 /// orch's.
-const WORKFLOW_SYNONYMS: &[(&str, &str, &str)] = &[
+const SECTION_SYNONYMS: &[(&str, &str, &str)] = &[
+    ("subnets", "driver", "scope: cluster for a network that spans hosts"),
     ("needs", "if", "when"),
     ("needs", "retries", "retry"),
     ("needs", "depends_on", "needs"),
@@ -150,9 +151,9 @@ const WORKFLOW_SYNONYMS: &[(&str, &str, &str)] = &[
     ("missed", "catchup", "missed"),
 ];
 
-/// The key of a workflow that corresponds to another one; `known` are the valid ones.
-pub(super) fn suggest_workflow_key(key: &str, known: &[Key]) -> Option<&'static str> {
-    let mut rows = WORKFLOW_SYNONYMS.iter().filter(|(_, theirs, _)| *theirs == key);
+/// The key of a section that corresponds to another one; `known` are the valid ones.
+pub(super) fn suggest_section_key(key: &str, known: &[Key]) -> Option<&'static str> {
+    let mut rows = SECTION_SYNONYMS.iter().filter(|(_, theirs, _)| *theirs == key);
     rows.find(|(beside, ..)| known.iter().any(|one| one.name == *beside)).map(|(.., own)| *own)
 }
 

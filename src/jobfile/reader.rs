@@ -449,7 +449,7 @@ pub(super) struct MisplacedKeys {
 
 /// The advice for a key that is not in `known`.
 fn advise(key: &str, known: &[keys::Key], elsewhere: &[MisplacedKeys]) -> String {
-    if let Some(meant) = advice::suggest_workflow_key(key, known) {
+    if let Some(meant) = advice::suggest_section_key(key, known) {
         return format!("unknown key {key:?}; use {meant}");
     }
     let place = elsewhere.iter().find(|place| place.keys.iter().any(|k| k.name == key));

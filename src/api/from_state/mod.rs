@@ -13,6 +13,7 @@ pub(super) mod graph;
 pub(super) mod image;
 pub(super) mod job;
 pub(crate) mod incident;
+pub(crate) mod network_warnings;
 pub(super) mod node;
 pub(super) mod ownership;
 pub(super) mod preview;

@@ -208,6 +208,22 @@ fn what_does_not_pass_its_checks_or_restarts_says_why() {
 }
 
 #[test]
+fn a_forgotten_scope_gets_a_warning() {
+    let db = one("job: db\nimage: a:1\nnetworks: { shop: { scope: cluster } }", Format::Yaml);
+    for (keys, count) in [
+        ("image: a:1\nnetworks: [shop]", 1),
+        ("steps: { a: { image: 'a:1', run: x, networks: [shop] } }", 1),
+        ("image: a:1\nnetworks: [other]", 0),
+        ("image: a:1\nnetworks: [shop]\nproject: blog", 0),
+        ("image: a:1\nnetworks: { shop: { scope: cluster } }", 0),
+    ] {
+        let file = [one(&format!("job: web\n{keys}"), Format::Yaml), db.clone()];
+        let found = super::network_warnings::warnings(&State::default(), &file[0], &file);
+        assert_eq!(found.len(), count, "{keys}: {found:?}");
+    }
+}
+
+#[test]
 fn what_fits_nowhere_has_rows_and_reasons() {
     let mut cluster = Cluster::new(3);
     let file = "job: big\nreplicas: 2\nimage: a:1\nresources: { memory: 1Ti }\n";

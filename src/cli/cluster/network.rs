@@ -22,7 +22,7 @@ const CONCURRENT_CHECKS: usize = 16;
 /// Verbs of `orch network`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch network status shop          the members of a network, with their addresses
+  orch network status shop/back     the members of a network, with their addresses
   orch network check                which nodes can't reach each other, and why")]
 pub(crate) struct NetworkArgs {
     #[command(subcommand)]
@@ -103,9 +103,11 @@ async fn show_network(context: &Context, given: &str, flag: &ProjectFlag) -> Res
         Some((project, name)) => (project.to_owned(), name),
         None => (flag.project().cloned().unwrap_or_default().to_string(), given),
     };
-    let found = networks(context, Some(project)).await?.into_iter().find(|row| row.name == name);
+    let found =
+        networks(context, Some(project.clone())).await?.into_iter().find(|row| row.name == name);
     let row = found.ok_or_else(|| {
-        Failure::new(Exit::NOT_FOUND, format!("network {given} not found")).hint("orch network ls")
+        let what = format!("network {name} not found in project {project}");
+        Failure::new(Exit::NOT_FOUND, what).hint("orch network ls")
     })?;
     let members = row.members.iter().map(|member| {
         vec![

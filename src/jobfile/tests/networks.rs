@@ -107,6 +107,7 @@ fn a_cluster_network_has_its_own_keys_and_one_task() {
     assert_eq!(job("networks: { n: { scope: node } }"), job("networks: [n]"));
     for (keys, said) in [
         ("scope: swarm", "networks.n.scope"),
+        ("driver: overlay", "use scope: cluster"),
         ("allow: [a/b]", "add scope: cluster"),
         ("scope: cluster, allow: [web]", "must be PROJECT/JOB"),
         ("scope: cluster, internal: true", "is not possible with scope: cluster"),

@@ -185,7 +185,11 @@ impl NodeTopology {
                 .map(|(address, one)| (*address, &**one))
                 .collect()
         };
-        let all = named(name);
+        let mut all = named(name);
+        // Swarm's name for the replicas of a service.
+        if let Some(service) = name.strip_prefix("tasks.").filter(|_| all.is_empty()) {
+            all = named(service);
+        }
         if !all.is_empty() {
             return Some(all.iter().filter(|(_, one)| one.ready).map(|(at, _)| *at).collect());
         }

@@ -160,7 +160,8 @@ fn names_follow_a_replica_that_is_replaced() {
     cluster.report(old, AllocStatus::Failed);
     assert_eq!(cluster.nodes[&1].resolve(web, "db"), None);
     let (new, db) = cluster.run("db", keys, 3);
-    for name in ["db", "sql", "0.db", "0.sql.default.orch", "db.default.orch", "a3.db"] {
+    for name in ["db", "sql", "tasks.db", "0.db", "0.sql.default.orch", "db.default.orch", "a3.db"]
+    {
         assert_eq!(cluster.nodes[&1].resolve(web, name), Some(vec![db]), "{name}");
     }
     cluster.report(new, AllocStatus::Starting);
