@@ -5,6 +5,7 @@
 //! handler that changes something without a command, or has more details, calls [`describe`].
 
 pub(crate) mod details;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

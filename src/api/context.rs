@@ -32,6 +32,7 @@ use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::Vault;
+use crate::server::topics::Broker;
 use crate::server::{ArtifactStore, MetricsStore, ProxyReports, Tracer};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Request};
@@ -80,6 +81,8 @@ pub struct ContextParts {
     pub consensus: Consensus,
     /// Reaches agents.
     pub agents: Arc<dyn Agents>,
+    /// Publishes and consumes messages.
+    pub topics: Broker,
     /// The metrics store; none if this server keeps no measurements.
     pub history: Option<MetricsStore>,
     /// The artifacts of steps; none if this server keeps none.
@@ -121,6 +124,7 @@ impl ContextParts {
     pub fn new(
         vault: Vault,
         agents: Arc<dyn Agents>,
+        topics: Broker,
         metrics: Metrics,
         clock: SharedClock,
     ) -> Self {
@@ -134,6 +138,7 @@ impl ContextParts {
             upgrades: None,
             tracer: None,
             agents,
+            topics,
             acme: None,
             history: None,
             files: None,

@@ -148,6 +148,10 @@ words! {
         Engine = "engine",
         /// Uses more than is reserved, in a project with a maximum.
         Overcommit = "overcommit",
+        /// Publishes messages.
+        Publish = "publish",
+        /// Reads and consumes messages.
+        Subscribe = "subscribe",
     }
 }
 
@@ -184,6 +188,8 @@ words! {
         Role = "role",
         /// Alerts with their rules, receivers and silences.
         Alert = "alert",
+        /// Topics with their grants and subscriptions, and subjects of NATS.
+        Topic = "topic",
     }
 }
 
@@ -214,7 +220,13 @@ impl Permission {
     pub fn is_in_project(self) -> bool {
         matches!(
             self.kind,
-            Kind::Job | Kind::Variable | Kind::Secret | Kind::Role | Kind::Metrics | Kind::Alert
+            Kind::Job
+                | Kind::Variable
+                | Kind::Secret
+                | Kind::Role
+                | Kind::Metrics
+                | Kind::Alert
+                | Kind::Topic
         ) || (self.kind.restricts_project() && self.verb == Verb::Read)
     }
 
@@ -225,7 +237,7 @@ impl Permission {
 
     /// Whether servers of format 2 can't read it.
     pub fn needs_third_format(self) -> bool {
-        self.is_part_of_privileged() || self.kind == Kind::Alert
+        self.is_part_of_privileged() || matches!(self.kind, Kind::Alert | Kind::Topic)
     }
 
     /// All valid permissions.
@@ -240,6 +252,7 @@ impl Permission {
             Verb::Read => true,
             Verb::Write => self.kind != Kind::Audit && self.kind != Kind::Metrics,
             Verb::Use | Verb::Reveal => self.kind == Kind::Secret,
+            Verb::Publish | Verb::Subscribe => self.kind == Kind::Topic,
             _ => self.kind == Kind::Job,
         }
     }
@@ -260,8 +273,11 @@ impl FromStr for Permission {
         if permission.exists() {
             return Ok(permission);
         }
-        let is_secret = matches!(permission.verb, Verb::Use | Verb::Reveal);
-        let kind = if is_secret { Kind::Secret } else { Kind::Job };
+        let kind = match permission.verb {
+            Verb::Use | Verb::Reveal => Kind::Secret,
+            Verb::Publish | Verb::Subscribe => Kind::Topic,
+            _ => Kind::Job,
+        };
         let known = format!("{}:{kind}, or read:{}", permission.verb, permission.kind);
         Err(UnknownValueError { what: "permission", text: text.to_owned(), known })
     }
@@ -288,7 +304,13 @@ impl Role {
         let views = verb == Verb::Read
             && (matches!(
                 kind,
-                Kind::Job | Kind::Node | Kind::Server | Kind::Metrics | Kind::Proxy | Kind::Alert
+                Kind::Job
+                    | Kind::Node
+                    | Kind::Server
+                    | Kind::Metrics
+                    | Kind::Proxy
+                    | Kind::Alert
+                    | Kind::Topic
             ) || kind.restricts_project());
         match self {
             Self::Viewer => views,
@@ -308,6 +330,7 @@ impl Role {
                     || (verb == Verb::Write
                         && matches!(kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Alert))
                     || verb == Verb::Use
+                    || kind == Kind::Topic
             }
             Self::Admin => true,
         }
@@ -477,6 +500,7 @@ mod tests {
             "read:project",
             "read:policy",
             "read:alert",
+            "read:topic",
         ];
         assert_eq!(allowed(Role::Viewer), viewer);
         let dangerous = ["exec", "host-path", "privileged", "host-network", "capabilities"];

@@ -209,7 +209,7 @@ pub fn shared_privileges(job: &JobSpec, bounds: ProjectBounds<'_>) -> Vec<Privil
     let mut powers = Vec::new();
     for task in job.all_tasks().filter(|task| task.runtime != TaskRuntime::Process) {
         add_engine_privileges(job, task, bounds, &mut powers);
-        if !bounds.max.is_empty() {
+        if bounds.max.limits_jobs() {
             add_quota_privileges(task, bounds.max, &mut powers);
         }
     }

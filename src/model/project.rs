@@ -145,6 +145,15 @@ pub struct SettingsPatch {
     pub weight: Option<u32>,
 }
 
+impl SettingsPatch {
+    /// Whether servers of format 2 can't read it.
+    pub fn needs_format_3(&self) -> bool {
+        [&self.defaults, &self.guaranteed, &self.max]
+            .iter()
+            .any(|edit| edit.contains_key(&Measure::Messages))
+    }
+}
+
 fn merge<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, edit: &BTreeMap<K, Option<V>>) {
     for (key, value) in edit {
         match value {
@@ -229,9 +238,9 @@ impl ProjectSettings {
         }
     }
 
-    /// Whether it has a guarantee or a maximum.
+    /// Whether it has a guarantee or a maximum for its jobs.
     pub fn has_quota(&self) -> bool {
-        !self.guaranteed.is_empty() || !self.max.is_empty()
+        !self.guaranteed.is_empty() || self.max.limits_jobs()
     }
 
     /// The first of its constraints that a node does not match.

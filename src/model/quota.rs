@@ -25,6 +25,8 @@ words! {
         Jobs = "jobs",
         /// The named volumes of those jobs.
         Volumes = "volumes",
+        /// Bytes in topics.
+        Messages = "messages",
     }
 }
 
@@ -42,7 +44,7 @@ impl Measure {
             Self::Memory => resources.memory,
             Self::Disk => resources.disk,
             Self::Gpu => resources.gpu.into(),
-            Self::Replicas | Self::Jobs | Self::Volumes => 0,
+            Self::Replicas | Self::Jobs | Self::Volumes | Self::Messages => 0,
         }
     }
 
@@ -52,7 +54,7 @@ impl Measure {
     /// What is wrong, beginning with the measure.
     pub fn read(self, text: &str) -> Result<u64, String> {
         match self {
-            Self::Memory | Self::Disk => text
+            Self::Memory | Self::Disk | Self::Messages => text
                 .parse()
                 .map(|ByteSize(bytes)| bytes)
                 .map_err(|error| format!("{self}: {error}")),
@@ -83,7 +85,9 @@ impl Measure {
     /// Formats an amount: `0.5`, `8Gi`.
     pub fn format_amount(self, amount: u64) -> String {
         match self {
-            Self::Memory | Self::Disk if amount > 0 => ByteSize(amount).to_string(),
+            Self::Memory | Self::Disk | Self::Messages if amount > 0 => {
+                ByteSize(amount).to_string()
+            }
             _ => self.number(amount).to_string(),
         }
     }
@@ -106,6 +110,11 @@ impl Quota {
     /// Whether it names no measure.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether it names a measure that concerns jobs.
+    pub fn limits_jobs(&self) -> bool {
+        self.0.keys().any(|measure| *measure != Measure::Messages)
     }
 
     /// Each measure with its amount.
@@ -165,13 +174,14 @@ impl fmt::Display for Quota {
 }
 
 /// Splits `cpu=4,memory=8Gi,gpu=none` into measures and checked amounts as they are written; `none`
-/// alone removes all.
+/// alone removes all but `messages`, which always has a limit and is unknown to release 0.2.0.
 ///
 /// # Errors
 /// What is wrong with it.
 pub fn parse_pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
     if text.trim() == "none" {
-        return Ok(Measure::ALL.iter().map(|measure| (*measure, None)).collect());
+        let all = Measure::ALL.iter().filter(|measure| **measure != Measure::Messages);
+        return Ok(all.map(|measure| (*measure, None)).collect());
     }
     let mut found: Vec<(Measure, Option<&str>)> = Vec::new();
     for part in text.split(',') {

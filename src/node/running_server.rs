@@ -43,6 +43,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Server {
     consensus: Consensus,
+    topics: server::topics::Broker,
     /// Stops the planners and the agent streams.
     planners: CancellationToken,
     /// Stops the listeners.
@@ -149,6 +150,7 @@ impl Server {
             planners.clone(),
         );
         let supervisor = handle.supervisor().clone();
+        let topics = handle.topics().clone();
         supervisor.spawn(KeyLoader(vault.clone()));
         supervisor.spawn(server::Webhooks(vault.clone()));
         supervisor.spawn(server::SourceReports(vault.clone()));
@@ -253,7 +255,8 @@ impl Server {
 
         // The ports for REST.
         let rates = api::ApiRateLimiter::new(part.rates);
-        let mut context = api::ContextParts::new(vault, Arc::new(handle), metrics, clock.clone());
+        let mut context =
+            api::ContextParts::new(vault, Arc::new(handle), topics.clone(), metrics, clock.clone());
         context.gauges = gauges;
         context.history = Some(history);
         context.files = Some(files);
@@ -285,6 +288,7 @@ impl Server {
             security,
             audit,
             trust_ended,
+            topics,
             rates,
         };
         let joined = tokio::select! {
@@ -305,6 +309,11 @@ impl Server {
             Some(security) => security.hosted_env(role, env.clone()),
             None => env.clone(),
         }
+    }
+
+    /// Publishes and consumes messages.
+    pub fn topics(&self) -> &server::topics::Broker {
+        &self.topics
     }
 
     /// Access to the cluster's state.

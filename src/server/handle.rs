@@ -25,6 +25,7 @@ use crate::observe::metrics::Metrics;
 use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
+use crate::topics::Broker;
 
 /// The handle of this module; clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -47,6 +48,7 @@ pub(super) struct Inner {
     /// The limit on sessions through this server.
     pub(super) sessions: Arc<Semaphore>,
     supervisor: Supervisor,
+    topics: Broker,
     pub(super) stop: CancellationToken,
 }
 
@@ -96,6 +98,7 @@ pub fn start(
     }
     let sessions = Arc::new(Semaphore::new(SERVER_SESSIONS_MAX));
     let inner = Arc::new(Inner {
+        topics: Broker::start(consensus.clone(), &supervisor, stop.clone()),
         consensus,
         leadership,
         config,
@@ -117,6 +120,11 @@ impl ServerHandle {
     /// Runs further controllers, until this module stops.
     pub fn supervisor(&self) -> &Supervisor {
         &self.inner.supervisor
+    }
+
+    /// Publishes and consumes messages.
+    pub fn topics(&self) -> &Broker {
+        &self.inner.topics
     }
 
     /// The current leadership and its changes; without a leader while it has no majority.

@@ -37,6 +37,7 @@ mod runs;
 pub mod secrets;
 mod source_remote;
 mod sources;
+pub mod topics;
 mod traces;
 
 pub use self::access::admission::AdmissionService;

@@ -26,6 +26,7 @@ use crate::model::expression::Value;
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
+use crate::model::topic::TopicId;
 
 /// Work that follows from a request, and is done after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +73,8 @@ pub(crate) enum FollowUp {
     Rows(Box<Command>),
     /// A project, or the cluster, still has alerts of rules that are gone.
     ResolveAlerts(Option<ProjectName>),
+    /// A topic has changed, or has work left.
+    Topic(TopicId),
 }
 
 /// The rest of a request.
@@ -198,6 +201,7 @@ impl ApplyContext<'_> {
             FollowUp::Jobs(jobs, action) => drop(self.each_job(jobs, action)),
             FollowUp::Allocs(allocs, action) => self.each_alloc(allocs, action),
             FollowUp::Reconfigure(previous, from) => self.reconfigure(previous, from),
+            FollowUp::Topic(topic) => self.maintain_topic(topic),
             FollowUp::RemoveVariables(project) => self.remove_variables(project),
             FollowUp::ResolveAlerts(project) => {
                 self.resolve_orphaned_alerts(project.as_ref());

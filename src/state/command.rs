@@ -26,6 +26,7 @@ use super::runs::RunChange;
 use super::secrets::SecretChange;
 use super::sources::SourceChange;
 use super::table::Change;
+use super::topics::TopicChange;
 use super::variables::VariableChange;
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::model::allocation::{AllocReport, StopReason};
@@ -374,6 +375,8 @@ pub enum Command {
     ChangeSource(Box<SourceChange>),
     /// Changes addresses and keys of cluster networks.
     ChangeNetworks(Box<NetworkChange>),
+    /// Changes a topic, or publishes and consumes messages.
+    ChangeTopics(Box<TopicChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -399,6 +402,7 @@ macro_rules! match_command {
             $crate::Command::ChangePools($change) => $each,
             $crate::Command::ChangeSource($change) => $each,
             $crate::Command::ChangeNetworks($change) => $each,
+            $crate::Command::ChangeTopics($change) => $each,
             $($others)*
         }
     };

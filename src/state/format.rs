@@ -120,6 +120,9 @@ impl Command {
                 THIRD
             }
             Self::ResizeJob { .. } => THIRD,
+            Self::ChangeProject {
+                change: ProjectChange::Create { edit, .. } | ProjectChange::Set(edit), ..
+            } if edit.needs_format_3() => THIRD,
             Self::ChangeProject { change: ProjectChange::Name { .. }, .. } => THIRD,
             Self::ChangeProject { change: ProjectChange::CreateLike { .. }, .. } => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_3() => {

@@ -58,6 +58,7 @@ pub mod sources;
 mod table;
 mod time;
 mod together;
+pub mod topics;
 pub mod traces;
 pub mod variables;
 pub mod znodes;
@@ -96,6 +97,7 @@ macro_rules! with_tables {
             budgets: crate::budgets::BudgetTable => Budget,
             sources: crate::sources::SourceTable => Source,
             networks: crate::networks::NetworkTable => Network,
+            topics: crate::topics::TopicTable => Topic,
         }
     };
 }

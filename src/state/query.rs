@@ -106,6 +106,7 @@ impl State {
             || !self.zk_imports.ptr_eq(&earlier.zk_imports)
             || !self.notifications.queues.ptr_eq(&earlier.notifications.queues)
             || !self.sources.is_same(&earlier.sources)
+            || self.topics.revision() != earlier.topics.revision()
             || self.backlog.len() != earlier.backlog.len()
     }
 

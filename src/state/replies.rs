@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::topics::TopicOutcome;
 use super::znodes::ZkReply;
 use super::{Rejected, RejectedCode, Request, Stamp, State};
 use crate::limits::IDEMPOTENCY_KEPT;
 use crate::model::time::Timestamp;
+use crate::model::topic::TopicError;
 
 /// The reply to a successful command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,11 +55,13 @@ pub enum Reply {
     },
     /// The reply to a request whose rest is in the backlog. Only `State::apply_entry` returns it.
     Unfinished(Box<Reply>),
-    /// Writes of a sync were made.
+    /// Writes of a sync were made, or dead letters redriven.
     Written {
         /// How many of the first.
         count: u32,
     },
+    /// The results of the first operations of a batch.
+    Topics(Vec<Result<TopicOutcome, TopicError>>),
 }
 
 /// A stored reply.

@@ -42,7 +42,7 @@ pub struct ProjectRow {
     /// equal priorities, the project with the lowest is served first.
     pub share: f64,
     /// What it reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`,
-    /// `volumes`.
+    /// `volumes`, `messages`.
     pub quota: BTreeMap<String, QuotaRow>,
     /// The number of replicas that are not placed.
     pub waiting: u32,
@@ -196,7 +196,7 @@ pub struct ProjectRequest {
     /// Its guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
-    /// Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`.
+    /// Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
     /// Its weight when projects share capacity beyond their guarantees.

@@ -191,6 +191,7 @@ async fn serve(
     let stop = CancellationToken::new();
     let server = Server::start_on(storage, tuning, listeners, part, env, metrics, &stop).await?;
     let _ = incarnation.consensus.set(server.consensus().clone());
+    super::topics::start_on(server.topics());
     Err(server.fatal().await)
 }
 

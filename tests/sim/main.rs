@@ -37,6 +37,7 @@ mod run;
 mod sessions;
 mod source;
 mod tenants;
+mod topics;
 mod trace;
 mod upgrade;
 mod user;

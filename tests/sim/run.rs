@@ -187,6 +187,7 @@ pub fn start_clients<C: Future<Output = ()> + Send + 'static>(
 fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutcome {
     let count = if below(4) == 0 { 5 } else { 3 };
     let mut cluster = Cluster::new(count, is_secure, trace.clone());
+    super::topics::begin();
     cluster.bootstrap();
     let access = cluster.access.clone();
     let history = History::default();
@@ -239,6 +240,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
         fleet.tick(&mut cluster);
         cluster.tick();
     }
+    let messages = super::topics::end(&mut cluster);
     let administered = administrator.map(|one| one.end(&mut cluster)).unwrap_or_default();
     migration.end(&mut cluster, MIGRATION_TIMEOUT);
     let before = ledger.counted("znodes written");
@@ -280,6 +282,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     counts.insert("clusters whose time was set", was_set.into());
     counts.insert("alerts delivered", delivered);
     counts.insert("autoscaled services", autoscales.into());
+    counts.insert("messages consumed", messages);
     counts.insert("syncs of sources", syncs);
     counts.extend(ledger.counts());
     counts.extend(happened);

@@ -528,7 +528,7 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
 fn above_quota(state: &State, spec: &JobSpec) -> Option<String> {
     let (project, id) = (&spec.project, spec.id());
     let settings =
-        &state.projects().get(project).filter(|one| !one.settings.max.is_empty())?.settings;
+        &state.projects().get(project).filter(|one| one.settings.max.limits_jobs())?.settings;
     let mut spec = spec.clone();
     settings.apply_defaults(&mut spec);
     let replicas = match spec.kind {

@@ -12,6 +12,7 @@ mod jobs;
 mod others;
 mod runs;
 mod sources;
+mod topics;
 
 #[cfg(test)]
 mod tests;
@@ -43,9 +44,17 @@ pub struct Options {
 }
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    [jobs::CASES, runs::CASES, configuration::CASES, alerts::CASES, sources::CASES, others::CASES]
-        .into_iter()
-        .flatten()
+    [
+        jobs::CASES,
+        runs::CASES,
+        configuration::CASES,
+        alerts::CASES,
+        sources::CASES,
+        topics::CASES,
+        others::CASES,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// The result of a case.

@@ -14,6 +14,7 @@ mod jobs;
 mod migration;
 mod servers;
 mod sources;
+mod topics;
 
 pub use self::agents::*;
 pub use self::alerts::*;
@@ -22,3 +23,4 @@ pub use self::jobs::*;
 pub use self::migration::*;
 pub use self::servers::*;
 pub use self::sources::*;
+pub use self::topics::*;

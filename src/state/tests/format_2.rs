@@ -102,6 +102,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         ])
         .into(),
         super::networks::changes(1, 1).remove(0),
+        super::topics::maintain(),
         super::autoscale::submit("web"),
         super::autoscale::decide("web", 1, 1, 2),
         super::checks::changes(1, 1)[0].clone(),

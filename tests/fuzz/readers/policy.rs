@@ -1,7 +1,9 @@
-//! Files with policies or alert rules, and quotas as the command line has them.
+//! Files with policies or alert rules, and quotas, subjects and receipts as the command line has them.
 
 use orch::jobfile::{self, Format};
 use orch::model::quota::parse_pairs;
+use orch::model::subject;
+use orch::model::topic::Receipt;
 use orch::state::{State, codec};
 
 const JOB: &str = "{ job: a, image: 'r.example/a/b:1', volumes: ['/srv/a:/a'], cap_add: [CHOWN] }";
@@ -12,6 +14,12 @@ pub fn feed(data: &[u8]) {
     let text = String::from_utf8_lossy(text);
     let formats = [Format::Yaml, Format::Json, Format::Toml];
     let Some(format) = formats.get(usize::from(*choice) % 4) else {
+        if let Ok(receipt) = text.parse::<Receipt>() {
+            assert_eq!(receipt.to_string().parse::<Receipt>(), Ok(receipt));
+        }
+        if let Some((a, b)) = text.split_once(' ').filter(|(_, b)| subject::is_literal(b)) {
+            assert_eq!(subject::matches(a, b), subject::overlap(b, a));
+        }
         for (measure, amount) in parse_pairs(&text).unwrap_or_default() {
             assert!(amount.is_none_or(|amount| measure.read(amount).is_ok()));
         }

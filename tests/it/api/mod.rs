@@ -120,8 +120,11 @@ impl TestApi {
         let shared: Arc<dyn Agents> = Arc::new(agents.clone());
         let keys =
             orch::auth::keys::KeyStore::open(&Default::default(), "/nowhere".as_ref()).unwrap();
+        let stop = tokio_util::sync::CancellationToken::new();
+        let supervisor = consensus.supervisor(consensus.leadership(), stop.clone());
+        let topics = orch::server::topics::Broker::start(consensus.clone(), &supervisor, stop);
         let vault = orch::server::secrets::vault::Vault::new(consensus, keys.into());
-        let parts = ContextParts::new(vault, shared, metrics, SystemClock::shared());
+        let parts = ContextParts::new(vault, shared, topics, metrics, SystemClock::shared());
         let context = Context::from(parts);
         let router = router(context.clone());
         Self { context, router, sessions, agents, _directory: directory }

@@ -49,7 +49,8 @@ fn a_token_is_known_and_revoked_on_all_servers() {
                 "read:proxy",
                 "read:project",
                 "read:policy",
-                "read:alert"
+                "read:alert",
+                "read:topic"
             ])
         );
         let can = http.get("/v1/can?verb=exec&kind=job").ok().value();

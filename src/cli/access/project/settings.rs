@@ -28,7 +28,7 @@ pub(super) struct SettingsFlags {
     /// What it gets whatever others run: cpu, memory, disk, gpu; none removes one, or all
     #[arg(long, value_name = "RESOURCE=AMOUNT,…", value_parser = amounts)]
     guaranteed: Vec<Amounts>,
-    /// What it never exceeds: the same, and replicas, jobs, volumes
+    /// What it never exceeds: the same, and replicas, jobs, volumes, messages
     #[arg(long, value_name = "RESOURCE=AMOUNT,…", value_parser = amounts)]
     max: Vec<Amounts>,
     /// Its part of what is borrowed, in relation to other projects [default: 1]

@@ -46,6 +46,7 @@ export const RESOURCES = {
   replicas: 'Replicas',
   jobs: 'Jobs',
   volumes: 'Volumes',
+  messages: 'Messages',
 };
 export type Resource = keyof typeof RESOURCES;
 
@@ -61,7 +62,7 @@ export function isOver(quota: Schemas['QuotaRow']): boolean {
 /** Cores, bytes or a count; a dash for none. */
 export function amount(resource: string, number: number | null | undefined): string {
   if (number === undefined || number === null) return '–';
-  if (resource === 'memory' || resource === 'disk') return bytes(number);
+  if (resource === 'memory' || resource === 'disk' || resource === 'messages') return bytes(number);
   if (resource === 'cpu') return cores(number);
   return round(number, 3).toLocaleString('en');
 }

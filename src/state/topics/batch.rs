@@ -1,0 +1,207 @@
+//! Publishes, pulls and answers of consumers: many in one command, each with its own result.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Topic;
+use super::subscription::TopicTime;
+use super::table::{no_subscription, no_topic};
+use crate::backlog::FollowUp;
+use crate::limits::{TOPIC_BATCH_MAX, TOPIC_BATCH_WORK_MAX, TOPIC_PULL_BYTES_MAX, TOPIC_PULL_MAX};
+use crate::model::name::ProjectName;
+use crate::model::topic::{
+    Message, PublishAck, Receipt, Settlement, StoredMessage, SubscriptionId, TopicError,
+    TopicErrorKind, TopicId, TopicRight, check_name,
+};
+use crate::model::work::WorkMeter;
+use crate::{ApplyContext, Reply, cost};
+
+/// An operation of a batch. Subscriptions are named within the batch's project.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicOp {
+    Publish(Arc<Message>),
+    /// With a count of 0, it only shows that the subscription has a consumer.
+    Pull {
+        subscription: Arc<str>,
+        count: u32,
+        max_bytes: Option<u64>,
+    },
+    Settle(Arc<str>, Receipt, Settlement),
+}
+
+/// The result of a successful [`TopicOp`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicOutcome {
+    Published(PublishAck),
+    Pulled(Vec<Lease>),
+    Settled,
+}
+
+/// A delivery without its message, which each server has in its own state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lease {
+    pub receipt: Receipt,
+    /// Deliveries of the message, with this one.
+    pub deliveries: u32,
+    /// Messages that the subscription has never delivered.
+    pub pending: u64,
+}
+
+impl ApplyContext<'_> {
+    /// Applies the first operations, at least one, and replies with their results.
+    pub(super) fn apply_topic_batch(
+        &mut self,
+        by: &ProjectName,
+        groups: &[(TopicId, Vec<TopicOp>)],
+    ) -> Reply {
+        let (mut results, mut topics) = (Vec::new(), BTreeSet::new());
+        let all = groups.iter().flat_map(|(id, ops)| ops.iter().map(move |op| (id, op)));
+        for (id, op) in all.take(TOPIC_BATCH_MAX) {
+            if topics.insert(id) {
+                self.work.add(cost::JOB);
+                self.defer(FollowUp::Topic(id.clone()));
+            }
+            self.work.add(cost::LOOKUP);
+            results.push(self.apply_topic_op(by, id, op));
+            if self.work.used() > TOPIC_BATCH_WORK_MAX {
+                break;
+            }
+        }
+        Reply::Topics(results)
+    }
+
+    fn apply_topic_op(
+        &mut self,
+        by: &ProjectName,
+        id: &TopicId,
+        op: &TopicOp,
+    ) -> Result<TopicOutcome, TopicError> {
+        let named = |name: &Arc<str>| {
+            check_name(name).map(|()| SubscriptionId { project: by.clone(), name: name.clone() })
+        };
+        Ok(match op {
+            TopicOp::Publish(message) => {
+                TopicOutcome::Published(self.store_message(by, id, message)?)
+            }
+            TopicOp::Pull { subscription, count, max_bytes } => TopicOutcome::Pulled(
+                self.pull_messages(id, &named(subscription)?, *count, *max_bytes)?,
+            ),
+            TopicOp::Settle(subscription, receipt, answer) => {
+                self.settle_message(id, &named(subscription)?, *receipt, answer)?;
+                TopicOutcome::Settled
+            }
+        })
+    }
+
+    /// Publishes a message on behalf of a project.
+    pub(crate) fn publish_message(
+        &mut self,
+        by: &ProjectName,
+        id: &TopicId,
+        message: &Message,
+    ) -> Result<PublishAck, TopicError> {
+        let ack = self.store_message(by, id, message)?;
+        self.defer(FollowUp::Topic(id.clone()));
+        Ok(ack)
+    }
+
+    fn store_message(
+        &mut self,
+        by: &ProjectName,
+        id: &TopicId,
+        message: &Message,
+    ) -> Result<PublishAck, TopicError> {
+        let topic = self.state.topics.authorize(by, id, TopicRight::Publish)?;
+        self.work.add(topic.message_work() + message.stored_bytes());
+        message.check()?;
+        self.state
+            .check_writable(&id.project)
+            .map_err(|why| TopicErrorKind::Denied.error(why.message))?;
+        let ((own, cluster), at) = (self.state.free_topic_bytes(&id.project, 100), self.stamp.at);
+        let publish = |topic: &mut Topic| topic.publish(by, message.clone(), own.min(cluster), at);
+        match self.state.topics.edit(id, publish).ok_or_else(|| no_topic(id))? {
+            Err(error) if error.kind == TopicErrorKind::Quota => {
+                Err(self.state.topic_quota_error(&id.project))
+            }
+            result => result,
+        }
+    }
+
+    /// Acts as a consumer; `action` gets the position of the subscription in the topic.
+    pub(super) fn with_subscription<T>(
+        &mut self,
+        id: &TopicId,
+        subscription: &SubscriptionId,
+        action: impl FnOnce(&mut Topic, usize, TopicTime, &WorkMeter) -> T,
+    ) -> Result<T, TopicError> {
+        let topic =
+            self.state.topics.authorize(&subscription.project, id, TopicRight::Subscribe)?;
+        let position =
+            topic.position(subscription).map_err(|_| no_subscription(id, subscription))?;
+        let (now, work) = (topic.time(self.stamp.at), &self.work);
+        work.add(cost::ROW);
+        let result = self.state.topics.edit(id, |topic| {
+            topic.subscriptions[position].active_at = now.clock;
+            action(topic, position, now, work)
+        });
+        result.ok_or_else(|| no_topic(id))
+    }
+
+    fn pull_messages(
+        &mut self,
+        id: &TopicId,
+        subscription: &SubscriptionId,
+        count: u32,
+        max_bytes: Option<u64>,
+    ) -> Result<Vec<Lease>, TopicError> {
+        let max_bytes = max_bytes.unwrap_or(u64::MAX).min(TOPIC_PULL_BYTES_MAX);
+        self.with_subscription(id, subscription, |topic, position, now, work| {
+            let (mut leases, mut bytes) = (Vec::new(), 0);
+            for _ in 0..count.min(TOPIC_PULL_MAX) {
+                let Some(message) = topic.peek(position) else { break };
+                bytes += message.content.payload_bytes() + message.content.subject.len() as u64;
+                if bytes > max_bytes && leases.is_empty() {
+                    let text = format!("max_bytes: the next message has {bytes} bytes; raise it");
+                    return Err(TopicErrorKind::TooLarge.error(text));
+                } else if bytes > max_bytes {
+                    break;
+                }
+                work.add(cost::ROW);
+                leases.push(topic.deliver(position, &message, now));
+            }
+            Ok(leases)
+        })?
+    }
+
+    /// Delivers the next message of a subscription, if one is available.
+    pub(crate) fn take_message(
+        &mut self,
+        id: &TopicId,
+        subscription: &SubscriptionId,
+    ) -> Option<(Arc<StoredMessage>, Receipt)> {
+        let receipt = self.pull_messages(id, subscription, 1, None).ok()?.pop()?.receipt;
+        Some((self.state.topics.get(id)?.message(receipt.seq)?.clone(), receipt))
+    }
+
+    /// Applies the answer to a delivery.
+    pub(crate) fn settle_message(
+        &mut self,
+        id: &TopicId,
+        subscription: &SubscriptionId,
+        receipt: Receipt,
+        answer: &Settlement,
+    ) -> Result<(), TopicError> {
+        let is_valid = self.with_subscription(id, subscription, |topic, position, now, work| {
+            topic.settle(position, receipt, answer, now, work)
+        })?;
+        if is_valid {
+            return Ok(());
+        }
+        let message = format!(
+            "receipt {receipt} is not that of a delivery in flight; answer within ack_wait"
+        );
+        Err(TopicErrorKind::StaleReceipt.error(message))
+    }
+}

@@ -1,0 +1,151 @@
+//! Topics in snapshots, restores and the deletion of projects.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::subscription::OpenEntry;
+use super::topic::MessageId;
+use super::{Topic, TopicTable};
+use crate::model::name::ProjectName;
+use crate::model::time::Timestamp;
+use crate::model::topic::{DeadLetter, StoredMessage, TopicId};
+use crate::table::Table;
+use crate::{State, cost};
+
+const ITEMS_PER_ROW: usize = 64;
+
+/// A row of a snapshot.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum TopicRow {
+    Topic(Arc<Topic>),
+    Items(TopicId, Vec<TopicItem>),
+    Revision(u64),
+}
+
+/// Contents of a topic. Entries follow the messages, with the position of their subscription.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum TopicItem {
+    Message(Arc<StoredMessage>),
+    Id(MessageId, Timestamp, u64),
+    Open(usize, u64, OpenEntry),
+    Dead(usize, u64, Arc<DeadLetter>),
+}
+
+impl Topic {
+    fn item_rows(&self) -> impl Iterator<Item = TopicRow> {
+        let messages = self.messages.values().cloned().map(TopicItem::Message);
+        let ids = self.ids.by_id.iter().map(|(id, (at, seq))| TopicItem::Id(id.clone(), *at, *seq));
+        let entries = self.subscriptions.iter().enumerate().flat_map(|(at, one)| {
+            let open = one.open.iter().map(move |(seq, entry)| TopicItem::Open(at, *seq, *entry));
+            open.chain(
+                one.dead.iter().map(move |(seq, dead)| TopicItem::Dead(at, *seq, dead.clone())),
+            )
+        });
+        let mut all = messages.chain(ids).chain(entries);
+        std::iter::from_fn(move || {
+            let items: Vec<_> = all.by_ref().take(ITEMS_PER_ROW).collect();
+            (!items.is_empty()).then(|| TopicRow::Items(self.id.clone(), items))
+        })
+    }
+
+    fn put_item(&mut self, item: TopicItem) {
+        match item {
+            TopicItem::Message(message) => self.insert(message),
+            TopicItem::Id(id, at, seq) => self.ids.insert(id, at, seq),
+            TopicItem::Open(at, seq, entry) => {
+                if let Some((one, message)) =
+                    self.subscriptions.get_mut(at).zip(self.messages.get(&seq))
+                {
+                    one.put(message, entry);
+                }
+            }
+            TopicItem::Dead(at, seq, letter) => {
+                if let Some(one) = self.subscriptions.get_mut(at) {
+                    one.dead.insert(seq, letter);
+                }
+            }
+        }
+    }
+
+    /// Grants are access, which a restore does not bring back.
+    fn with_grants_of(&self, now: &TopicTable) -> Self {
+        let grants = now.get(&self.id).map(|topic| topic.grants.clone()).unwrap_or_default();
+        Self { grants, ..self.clone() }
+    }
+}
+
+impl Table for TopicTable {
+    type Row = TopicRow;
+
+    fn rows(&self) -> impl Iterator<Item = TopicRow> {
+        let topics = self.all().flat_map(|topic| {
+            std::iter::once(TopicRow::Topic(topic.clone())).chain(topic.item_rows())
+        });
+        topics.chain((self.revision > 0).then_some(TopicRow::Revision(self.revision)))
+    }
+
+    fn put_row(&mut self, row: TopicRow) {
+        match row {
+            TopicRow::Topic(topic) => self.put(Arc::unwrap_or_clone(topic)),
+            TopicRow::Items(id, items) => {
+                self.edit(&id, |topic| items.into_iter().for_each(|item| topic.put_item(item)));
+            }
+            TopicRow::Revision(revision) => self.revision = revision,
+        }
+    }
+
+    fn shift_times(&mut self, by: i64) {
+        for known in self.clone().all() {
+            self.edit(&known.id, |topic| {
+                topic.clock_offset = topic.clock_offset.saturating_sub(by)
+            });
+        }
+    }
+
+    fn merge_current(&mut self, now: &State, from_other_cluster: bool) {
+        for topic in self.clone().all().filter(|_| !from_other_cluster) {
+            self.put(topic.with_grants_of(&now.topics));
+        }
+        if now.topics.revision > 0 {
+            self.revision = now.topics.revision.wrapping_add(1);
+        }
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        match self.of(project).count() {
+            0 => None,
+            1 => Some("1 topic".to_owned()),
+            count => Some(format!("{count} topics")),
+        }
+    }
+
+    fn project_removal_work(&self, _project: &ProjectName) -> u64 {
+        self.all().count() as u64 * cost::JOB
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        for known in self.clone().all() {
+            if known.id.project == *project {
+                self.remove(&known.id);
+            } else if known.is_visible_to(project)
+                || known.subscriptions().any(|one| one.id.project == *project)
+            {
+                let mut topic = Topic::clone(known);
+                topic.grants.remove(project);
+                topic.subscriptions.retain(|one| one.id.project != *project);
+                self.put(topic);
+            }
+        }
+    }
+
+    fn save_project(&self, project: &ProjectName, backup: &mut State) {
+        self.of(project).for_each(|topic| backup.topics.put(Topic::clone(topic)));
+    }
+
+    fn restore_project(&mut self, project: &ProjectName, backup: &State) {
+        let now = self.clone();
+        now.of(project).for_each(|topic| self.remove(&topic.id));
+        backup.topics.of(project).for_each(|topic| self.put(topic.with_grants_of(&now)));
+    }
+}
