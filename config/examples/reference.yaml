@@ -22,6 +22,7 @@ replicas: 3                    # service: number of replicas to keep running
 #   max: 20
 #   cpu: 70%                   # also memory: 80%, requests: 50/s, latency: 200ms
 #   query: { expr: 'sum(jobs_waiting)', per_replica: 10 }
+#   backlog: { topic: shop/orders, per_replica: 100, subscription: mail }
 #   schedule: [{ cron: "0 8 * * mon-fri", for: 10h, min: 10, zone: UTC }]
 #   down: { stabilization: 5m, step: 100%, every: 15s }   # also up
 #   predict: true              # start replicas ahead of a daily pattern [false]
@@ -287,6 +288,7 @@ trigger:                       # what starts runs, beside people; or a list
   # event: completed           # of job: load; or failed, deployed
   # variable: settings/size    # when it is written
   # push: shop                 # for each new commit that this source applies
+  # topic: shop/orders         # for each of its messages
   # webhook: true              # by programs: orch runs hook nightly
   splay: 5m                    # up to this much later, always the same for a job [0s]
   missed: one                  # runs for times at which no server was up: one, none, all [one]
@@ -362,6 +364,8 @@ steps:                         # a step has every key of a task, and these
     needs: again
     job: shop                  # starts a job of the project, and waits until it is done
     set: { image: "shop:${{ inputs.tag }}" } # or command, environment, replicas; inputs of a workflow
+  # tell:                      # publishes a message; topic and body are required
+  #   publish: { topic: news, body: { ok: true }, subject: news.shop, key: a, id: b, delay: 5m }
 
 on_failure:
   # Gets a POST request with the run as JSON. The address can also be written here.

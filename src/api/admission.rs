@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::guard::Caller;
-use crate::model::access::Kind::{Job, Metrics, Secret, Variable};
+use crate::model::access::Kind::{Job, Metrics, Secret, Topic, Variable};
 use crate::model::access::Permission;
 use crate::model::access::Verb::{self, Engine, Read, Use};
 use crate::model::job::JobSpec;
@@ -16,7 +16,7 @@ use crate::model::privileges::Privilege;
 use crate::model::role::Subject;
 use crate::model::secret::SecretName;
 use crate::model::variable::VariableKey;
-use crate::model::workflow::{JobStep, StepAction};
+use crate::model::workflow::{JobStep, StepAction, TopicUse};
 use crate::series::promql::{Query, QuerySteps};
 use crate::state::State;
 
@@ -140,6 +140,7 @@ pub(super) fn check_rollback(caller: &Caller, state: &State, to: &JobSpec) -> Re
     let gains_identity = to.has_identity() && !now.is_some_and(|now| now.has_identity());
     let had_checkout = now.is_some_and(|now| now.has_checkout());
     check_powers(caller, to, more)
+        .and_then(|()| check_topics(caller, to, now.map(|now| &**now)))
         .and_then(|()| if had_checkout { Ok(()) } else { check_checkout(caller, to) })
         .and_then(
             |()| if gains_identity { check_identity(caller, state, &to.id()) } else { Ok(()) },
@@ -201,7 +202,23 @@ fn check_secrets_and_identity(
 ) -> Result<(), Problem> {
     check_secrets(caller, job, job.secrets())?;
     check_checkout(caller, job)?;
+    check_topics(caller, job, None)?;
     if job.has_identity() { check_identity(caller, state, &job.id()) } else { Ok(()) }
+}
+
+/// Refuses uses of topics, beyond those of the version `before`, that the caller may not make itself.
+fn check_topics(caller: &Caller, job: &JobSpec, before: Option<&JobSpec>) -> Result<(), Problem> {
+    let (uses, known) = (job.topic_uses(), before.map(JobSpec::topic_uses).unwrap_or_default());
+    for (how, topic) in uses.difference(&known) {
+        let verb = match how {
+            TopicUse::Trigger => Verb::Subscribe,
+            TopicUse::Publish => Verb::Publish,
+            TopicUse::Backlog => Read,
+        };
+        let checked = caller.needs(Permission::new(verb, Topic), Some(&job.project));
+        checked.map_err(with_cause(|| format!("job {}: {} is {topic}", job.id(), how.key())))?;
+    }
+    Ok(())
 }
 
 /// A checkout uses the credentials of a source. Which ones is known only when a run starts.
@@ -237,6 +254,23 @@ mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
     use crate::model::access::ApiToken;
+
+    #[test]
+    fn a_job_uses_topics_only_as_its_submitter_may() {
+        for (keys, viewer_may) in [
+            ("image: a\ntrigger: { topic: a }", false),
+            ("steps: { it: { publish: { topic: a, body: x } } }", false),
+            ("image: a\nautoscale: { backlog: { topic: a, per_replica: 1 } }", true),
+        ] {
+            let jobs = read(&format!("job: a\n{keys}"), Format::Yaml).unwrap();
+            for (role, is_allowed) in [("viewer", viewer_may), ("developer", true)] {
+                let token =
+                    ApiToken { role: role.parse().ok(), ..ApiToken::named("ci".parse().unwrap()) };
+                let caller = Caller::internal(Some(token), Vec::new());
+                assert_eq!(check_jobs(&caller, &State::default(), Read, &jobs).is_ok(), is_allowed);
+            }
+        }
+    }
 
     #[test]
     fn a_checkout_needs_the_use_of_secrets() {

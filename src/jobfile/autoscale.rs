@@ -5,23 +5,28 @@ use serde_json::{Map, Value, json};
 use crate::job::LONGEST_WINDOW;
 use crate::keys::{Key, key};
 use crate::limits::{AUTOSCALE_SCHEDULES_MAX, REPLICAS_MAX};
-use crate::model::autoscale::ScalingSignal::{Cpu, Latency, Memory, Query, Requests};
+use crate::model::autoscale::ScalingSignal::{Backlog, Cpu, Latency, Memory, Query, Requests};
 use crate::model::autoscale::{AutoscalePolicy, ScalingPace, ScheduledMinimum};
 use crate::model::expose::Mode;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::schedule::{Cron, Zone};
 use crate::model::time::Millis;
 use crate::reader::{Diagnostics, Fields, Item};
+use crate::topics;
 use crate::writer::{duration, put, put_unless_empty};
+
+/// The default of `max` with `backlog`.
+const BACKLOG_REPLICAS: u32 = 10;
 
 pub(super) const KEYS: &[Key] = &[
     key("min", "the fewest replicas; 0: none while it is idle [default: 1]"),
-    key("max", "the most replicas; required"),
+    key("max", "the most replicas; required, except with backlog [default: 10]"),
     key("cpu", "the target for CPU, of what is reserved, for example 70%"),
     key("memory", "the target for memory, of what is reserved, for example 80%"),
     key("requests", "the target for requests per replica through proxies, for example 50/s"),
     key("latency", "the target for the 95th percentile at proxies, for example 200ms"),
     key("query", "a target for any measurement: expr, per_replica"),
+    key("backlog", "a target for the messages of a topic: topic, per_replica, subscription"),
     key("schedule", "a list of times with a higher minimum: cron, for, min, zone"),
     key("up", "how fast replicas are added: stabilization, step, every"),
     key("down", "how fast replicas are removed: stabilization, step, every"),
@@ -52,7 +57,10 @@ pub(super) fn read(job: &Fields<'_>, spec: &mut JobSpec, report: &mut Diagnostic
     for other in ["replicas_owner", "per"].iter().filter_map(|key| job.get(key)) {
         other.invalid(report, "conflicts with autoscale; keep one of them");
     }
-    let Some(fields) = section(&item, KEYS, &["max"], report) else { return };
+    let given = item.fields(&mut Diagnostics::default(), "");
+    let has_backlog = given.is_some_and(|given| given.get("backlog").is_some());
+    let required: &[&str] = if has_backlog { &[] } else { &["max"] };
+    let Some(fields) = section(&item, KEYS, required, report) else { return };
     let policy = policy(&fields, report);
     check(&item, &fields, spec, &policy, report);
     if job.get("replicas").is_none() {
@@ -61,7 +69,7 @@ pub(super) fn read(job: &Fields<'_>, spec: &mut JobSpec, report: &mut Diagnostic
     spec.autoscale = Some(policy.into());
 }
 
-fn section<'n>(
+pub(super) fn section<'n>(
     item: &Item<'n>,
     keys: &[Key],
     required: &[&str],
@@ -96,7 +104,9 @@ fn amount(item: &Item<'_>, unit: &str, max: f64, report: &mut Diagnostics) -> Op
 
 fn policy(fields: &Fields<'_>, report: &mut Diagnostics) -> AutoscalePolicy {
     let max = fields.get("max").and_then(|item| item.number_u32(report, 1..=REPLICAS_MAX));
-    let max = max.unwrap_or(REPLICAS_MAX);
+    let (backlog, per_replica) =
+        fields.get("backlog").and_then(|item| topics::backlog(&item, report)).unzip();
+    let max = max.unwrap_or(if backlog.is_some() { BACKLOG_REPLICAS } else { REPLICAS_MAX });
     let min = fields.get("min").and_then(|item| item.number_u32(report, 0..=max)).unwrap_or(1);
     let query = fields
         .get("query")
@@ -110,6 +120,7 @@ fn policy(fields: &Fields<'_>, report: &mut Diagnostics) -> AutoscalePolicy {
         (Requests, fields.get("requests").and_then(|item| amount(&item, "/s", 1e6, report))),
         (Latency, latency.map(|time| time.0)),
         (Query, of_query("per_replica").and_then(|item| amount(&item, "", 1e12, report))),
+        (Backlog, per_replica),
     ];
     let mut schedule = Vec::new();
     if let Some(item) = fields.get("schedule") {
@@ -126,6 +137,7 @@ fn policy(fields: &Fields<'_>, report: &mut Diagnostics) -> AutoscalePolicy {
             .filter_map(|(signal, target)| Some((signal, target?)))
             .collect(),
         query: of_query("expr").and_then(|item| item.text(report, "a PromQL expression")),
+        backlog,
         schedule,
         up: pace(fields.get("up"), ScalingPace::UP, report),
         down: pace(fields.get("down"), ScalingPace::DOWN, report),
@@ -188,7 +200,7 @@ fn check(
     let is_shared = ports().any(|port| port.share.is_some());
     let shared = "needs the traffic of this job alone; remove share under expose";
     let unreserved = "is a share of the reservation, which is 0; set it under resources";
-    let never_starts = !is_proxied && !has(&["query"]) && policy.schedule.is_empty();
+    let never_starts = !is_proxied && !has(&["query", "backlog"]) && policy.schedule.is_empty();
     for (key, is_wrong, why) in [
         ("cpu", spec.reserved().cpu_milli == 0, unreserved),
         ("memory", spec.reserved().memory == 0, unreserved),
@@ -200,7 +212,7 @@ fn check(
         (
             "min",
             never_starts && policy.min == 0,
-            "is 0, and nothing would start a replica; add expose, query or schedule",
+            "is 0, and nothing would start a replica; add expose, query, backlog or schedule",
         ),
         (
             "predict",
@@ -215,7 +227,7 @@ fn check(
     }
     if policy.min > 0
         && policy.schedule.is_empty()
-        && !has(&["cpu", "memory", "requests", "latency", "query"])
+        && !has(&["cpu", "memory", "requests", "latency", "query", "backlog"])
     {
         item.invalid(report, "has nothing to scale by; add a target, for example cpu: 70%");
     }
@@ -234,6 +246,10 @@ pub(super) fn write(policy: &AutoscalePolicy) -> Value {
             Requests => ("requests", json!(format!("{number}/s"))),
             Latency => ("latency", duration(Millis(target))),
             Query => ("query", json!({ "expr": policy.query, "per_replica": number })),
+            Backlog => {
+                let source = policy.backlog.as_ref();
+                ("backlog", source.map_or(Value::Null, |one| topics::write_backlog(one, target)))
+            }
         };
         put(&mut map, key, value);
     }

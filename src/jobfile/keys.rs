@@ -100,8 +100,8 @@ pub(super) const JOB: &[Key] = &[
     key("steps", "makes it a workflow: a map from name to step"),
     key(
         "trigger",
-        "what starts runs of a workflow, or of a batch job: cron, every, event, variable or webhook; or a \
-         list",
+        "what starts runs of a workflow, or of a batch job: cron, every, event, variable, webhook, \
+         push or topic; or a list",
     ),
     key(
         "inputs",
@@ -147,6 +147,7 @@ pub(super) const STEP: &[Key] = &[
         "set",
         "with job: its inputs if it is a workflow, or image, command, environment and replicas",
     ),
+    key("publish", "publishes a message: topic, body, subject, key, id, delay"),
     key("gate", "waits: approve, signal, sleep or check"),
     key(
         "from",
@@ -177,6 +178,7 @@ pub(super) const TRIGGER: &[Key] = &[
     ),
     key("webhook", "true: programs start it; orch runs hook JOB prints the address and the secret"),
     key("push", "a source of the project; each new commit that it applies starts a run"),
+    key("topic", "NAME or PROJECT/NAME; each of its messages starts a run"),
     key("pause_after", "pause it after this many failed runs in a row [default: never]"),
     key("inputs", "values for inputs; expressions can read trigger"),
     key(
@@ -719,6 +721,7 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("logs", LOGS),
         ("autoscale", autoscale::KEYS),
         ("autoscale.query", autoscale::QUERY),
+        ("autoscale.backlog", crate::topics::BACKLOG),
         ("autoscale.schedule", autoscale::SCHEDULE),
         ("autoscale.up", autoscale::PACE),
         ("autoscale.down", autoscale::PACE),
@@ -737,6 +740,7 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("steps", STEP),
         ("steps.retry", RETRY),
         ("steps.cache", CACHE),
+        ("steps.publish", crate::topics::PUBLISH),
         ("steps.questions", crate::step_options::QUESTION),
         ("steps.concurrency", CONCURRENCY),
         ("trigger", TRIGGER),

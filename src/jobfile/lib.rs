@@ -50,6 +50,7 @@ mod template;
 mod templates;
 mod text;
 mod toml;
+mod topics;
 mod tree;
 mod validate;
 mod variables;

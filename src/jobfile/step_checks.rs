@@ -26,9 +26,26 @@ const KEYS_WITH_EXPRESSIONS: [&str; 10] = [
     "config",
 ];
 /// The fields of `trigger` that a step can read, with some trigger.
-const TRIGGER_FIELDS: [&str; 13] = [
-    "kind", "time", "date", "at_ms", "job", "run", "version", "path", "source", "ref", "commit",
-    "author", "subject",
+const TRIGGER_FIELDS: [&str; 19] = [
+    "kind",
+    "time",
+    "date",
+    "at_ms",
+    "job",
+    "run",
+    "version",
+    "path",
+    "source",
+    "ref",
+    "commit",
+    "author",
+    "subject",
+    "topic",
+    "topic_subject",
+    "seq",
+    "key",
+    "id",
+    "publisher",
 ];
 
 /// Checks that the steps have no dependency cycle, and that expressions only read values that
@@ -186,6 +203,7 @@ pub(super) fn check_readable(
                     );
                     known.extend(answers.map(|_| "by"));
                 }
+                StepAction::Publish(_) => {}
                 // The workflow that it starts declares them.
                 StepAction::Job(_) => {
                     known.extend(rest.first().copied().filter(|name| *name != "outputs"))

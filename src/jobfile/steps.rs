@@ -119,7 +119,14 @@ fn step(
     if gate.is_none() {
         only(&GATE_ONLY, "gates", report);
     }
-    if gate.is_some() || job.is_some() {
+    let publish = fields.get("publish");
+    if publish.is_some() {
+        let others = ["gate", "job", "retry", "timeout", "budget", "estimate"];
+        for item in others.iter().filter_map(|key| fields.get(key)) {
+            item.invalid(report, "is not possible with publish; remove it");
+        }
+    }
+    if gate.is_some() || job.is_some() || publish.is_some() {
         let kind = "steps that run a task";
         only(&["cache"], kind, report);
         only(&TASK_ONLY, kind, report);
@@ -134,7 +141,7 @@ fn step(
         only(&["max_parallel"], "steps with a matrix", report);
     }
     // Without a value, these would let through what they should stop.
-    for key in ["gate", "from", "when"] {
+    for key in ["gate", "from", "when", "publish"] {
         fields.lacks_value(report, key);
     }
     if job.is_none() {
@@ -148,7 +155,10 @@ fn step(
             StepAction::Gate(read_gate(&kind, fields, names, report)?)
         }
         (None, Some(job)) => StepAction::Job(start_job(&job, fields, context, report)?),
-        (None, None) => StepAction::Task(Box::new(run_task(name, item, fields, context, report)?)),
+        (None, None) => match &publish {
+            Some(item) => StepAction::Publish(Box::new(crate::topics::publish(item, report)?)),
+            None => StepAction::Task(Box::new(run_task(name, item, fields, context, report)?)),
+        },
     };
     // A gate has its own.
     let timeout = fields.get("timeout").filter(|_| !matches!(action, StepAction::Gate(_)));

@@ -154,6 +154,7 @@ pub(super) fn read(
     step_checks::check(&workflow, steps.as_ref(), fields, report);
     if let Some(item) = fields.get("trigger") {
         workflow.triggers = triggers(&item, &workflow, context, report);
+        crate::topics::check_triggers(&item, &workflow, context.project, report);
     }
     crate::run_keys::read(&mut workflow, fields, report);
     workflow.budgets = spending::read(fields, report);
@@ -255,7 +256,7 @@ fn trigger(
     context: &JobContext<'_>,
     report: &mut Diagnostics,
 ) -> Option<Trigger> {
-    const KINDS: [&str; 6] = ["cron", "every", "event", "variable", "webhook", "push"];
+    const KINDS: [&str; 7] = ["cron", "every", "event", "variable", "webhook", "push", "topic"];
     let fields = item.fields(report, "a map, for example { cron: \"30 2 * * *\" }")?;
     fields.check_keys(report, keys::TRIGGER, &[]);
     let Some(kind) = fields.one_of(report, &KINDS) else {
@@ -291,6 +292,8 @@ fn trigger(
             job.invalid(report, "would start it again and again: it starts that job itself");
         }
         TriggerEvent::Job { job: name, event: event? }
+    } else if let Some(item) = fields.get("topic") {
+        TriggerEvent::Topic(crate::topics::topic(&item, report)?)
     } else if let Some(item) = fields.get("push") {
         TriggerEvent::Push(item.parsed(report, "the name of a source")?)
     } else if let Some(item) = fields.get("variable") {

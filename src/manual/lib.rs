@@ -58,6 +58,7 @@ pub const PAGES: &[Page] = pages![
     "steps"
     "pipelines"
     "budgets"
+    "topic-jobs"
     "configuration"
     "secrets"
     "projects"

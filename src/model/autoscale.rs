@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::job::{JobKind, JobSpec};
 use super::schedule::{Cron, Recurrence, Schedule, Zone};
 use super::time::{Millis, Timestamp};
+use super::workflow::BacklogSource;
 
 /// How long `orch scale` pins an autoscaled service by default.
 pub const PIN_DEFAULT: Millis = Millis::from_secs(3600);
@@ -22,6 +23,9 @@ pub struct AutoscalePolicy {
     pub up: ScalingPace,
     pub down: ScalingPace,
     pub predict: bool,
+    /// The source of [`ScalingSignal::Backlog`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<BacklogSource>,
 }
 
 impl AutoscalePolicy {
@@ -51,6 +55,8 @@ pub enum ScalingSignal {
     Latency,
     /// Per replica.
     Query,
+    /// Messages per replica.
+    Backlog,
 }
 
 /// A higher minimum at recurring times.

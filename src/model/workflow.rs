@@ -10,6 +10,7 @@ mod pipeline;
 mod resources;
 mod question;
 mod task_options;
+mod topics;
 mod trigger;
 mod warnings;
 
@@ -25,6 +26,7 @@ pub use self::pipeline::{COMMIT_FIELDS, DeployedValues};
 pub use self::question::{OpenQuestion, QuestionSpec, StepAnswer, StepQuestion};
 pub use self::resources::parse_cores;
 pub use self::task_options::StepTaskOptions;
+pub use self::topics::{BacklogSource, PublishStep, TopicRef, TopicUse};
 pub use self::trigger::{JobEvent, OverlapPolicy, Trigger, TriggerEvent};
 use super::expression::{Expression, ExpressionError, Value, text};
 use super::job::JobSpec;
@@ -300,6 +302,14 @@ impl Step {
             StepAction::Gate(Gate { awaits: GateCondition::Check { until, .. }, .. }) => {
                 add("until", until)
             }
+            StepAction::Publish(step) => {
+                step.body.each_text(&mut |text| add("publish", text));
+                step.subject
+                    .iter()
+                    .chain(&step.key)
+                    .chain(&step.id)
+                    .for_each(|text| add("publish", text));
+            }
             StepAction::Gate(_) => {}
         }
         found
@@ -435,6 +445,8 @@ pub enum StepAction {
     Job(JobStep),
     /// Waits.
     Gate(Gate),
+    /// Publishes a message.
+    Publish(Box<PublishStep>),
 }
 
 /// A step that runs tasks.
@@ -579,6 +591,8 @@ impl Workflow {
         self.cleanup_timeout.is_some()
             || self.budgets.is_some()
             || self.push_sources().next().is_some()
+            || self.topic_triggers().next().is_some()
+            || self.published_topics().next().is_some()
             || self.steps.iter().any(Step::has_newer_expressions)
             || (self.reads_time || self.concurrency.is_some() || !self.outputs.is_empty())
             || self.steps.iter().any(|step| step.allow_failure || step.repeats_job())
@@ -647,7 +661,7 @@ impl Workflow {
     pub fn tasks(&self) -> impl Iterator<Item = &Arc<JobSpec>> {
         self.steps.iter().filter_map(|step| match &step.action {
             StepAction::Task(task) => Some(&task.spec),
-            StepAction::Job(_) | StepAction::Gate(_) => None,
+            StepAction::Job(_) | StepAction::Gate(_) | StepAction::Publish(_) => None,
         })
     }
 

@@ -58,6 +58,16 @@ pub const JOB_USAGE: &str = "orch_job_usage_total";
 pub const BUDGET_LIMIT: &str = "orch_project_budget_limit";
 /// What is spent of that in the current period.
 pub const BUDGET_SPENT: &str = "orch_project_budget_spent";
+/// Size of the messages of a `topic`.
+pub const TOPIC_BYTES: &str = "orch_topic_stored_bytes";
+/// Messages published to a `topic`.
+pub const TOPIC_PUBLISHED: &str = "orch_topic_published_total";
+/// Unacknowledged messages, by `topic` and `subscription`.
+pub const TOPIC_BACKLOG: &str = "orch_topic_backlog_messages";
+/// Age of the oldest of those that are due.
+pub const TOPIC_OLDEST_AGE: &str = "orch_topic_oldest_age_seconds";
+/// Dead letters, by `topic` and `subscription`.
+pub const TOPIC_DEAD_LETTERS: &str = "orch_topic_dead_letters";
 /// Duration of the last run that has ended.
 pub const JOB_RUN_SECONDS: &str = "orch_job_run_duration_seconds";
 /// Duration of each `step` of the last run that has ended; the first 50.
@@ -289,6 +299,11 @@ pub const MEASURED: &[(&str, &str)] = &[
     (JOB_USAGE, "Other amounts that its steps have reported, by `usage`"),
     (BUDGET_LIMIT, "The project's budget for a period, by `usage`"),
     (BUDGET_SPENT, "What is spent of that in the current period"),
+    (TOPIC_BYTES, "Size of the messages of a `topic`"),
+    (TOPIC_PUBLISHED, "Messages published to a `topic`"),
+    (TOPIC_BACKLOG, "Unacknowledged messages, by `topic` and `subscription`"),
+    (TOPIC_OLDEST_AGE, "Age of the oldest of those that are due"),
+    (TOPIC_DEAD_LETTERS, "Dead letters, by `topic` and `subscription`"),
     (JOB_LAST_SUCCESS, "End of the last successful run, in seconds since 1970; 0 if none is kept"),
     (JOB_OOM_KILLS, "Kills for memory, over all placements of the job"),
     (JOB_RESTARTS, "Restarts, and reschedules after a failure, over all placements of the job"),

@@ -10,6 +10,7 @@
 
 mod budget_series;
 mod state_series;
+mod topic_series;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -37,6 +37,8 @@ pub(crate) enum FollowUp {
     FillRunGroup(ProjectName, String),
     /// The next run of a job may start.
     NextRun(JobId),
+    /// Messages may start runs of these jobs.
+    TopicRuns(Vec<JobId>),
     /// Something happened that may start runs.
     Happened {
         source: TriggerKey,
@@ -182,6 +184,7 @@ impl ApplyContext<'_> {
             FollowUp::FillGroup(project, group) => self.fill_group(project, group),
             FollowUp::FillRunGroup(project, group) => self.fill_run_group(project, group),
             FollowUp::NextRun(job) => self.next_run(job),
+            FollowUp::TopicRuns(jobs) => self.start_topic_runs(jobs),
             FollowUp::Happened { source, details, depth, triggers } => {
                 self.fire(source, details, *depth, triggers.as_deref());
             }

@@ -96,6 +96,7 @@ fn reading(input: &SignalReading) -> String {
         ScalingSignal::Memory => ("memory", "was", " %", ""),
         ScalingSignal::Requests => ("requests", "were", "/s", " per replica"),
         ScalingSignal::Latency => ("latency", "was", "", ""),
+        ScalingSignal::Backlog => ("the backlog", "was", "", " per replica"),
         ScalingSignal::Query => ("the query", "was", "", " per replica"),
     };
     let amount = |thousandths: u64| match input.signal {

@@ -86,7 +86,7 @@ pub struct RunStatus {
 pub struct StepRow {
     /// Its name.
     pub step: String,
-    /// `task`, `job`, `approve`, `signal`, `sleep` or `check`.
+    /// `task`, `job`, `publish`, `approve`, `signal`, `sleep` or `check`.
     pub kind: String,
     /// `pending`, `queued`, `running`, `retrying`, `waiting`, `succeeded`, `failed`, `skipped` or
     /// `cancelled`.

@@ -259,7 +259,10 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
     });
     JobStatus {
         row: row_of(now, id, job, &counts),
-        sentence: subject.sentence(),
+        sentence: match state.topic_problem(job.spec()).filter(|_| job.active()) {
+            Some(why) => format!("{}; {why}", subject.sentence().trim_end_matches('.')),
+            None => subject.sentence(),
+        },
         source: super::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job),
         spec: writer::redacted(job.spec()),

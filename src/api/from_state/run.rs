@@ -170,7 +170,7 @@ fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cel
                     "waits until job {job} has ended, which runs already; see: orch status {job}"
                 )
             }
-            (_, StepAction::Gate(_)) => String::new(),
+            (_, StepAction::Gate(_) | StepAction::Publish(_)) => String::new(),
         }),
         (StepStatus::Retrying, _) => {
             let left = cell.due.map_or(Millis(0), |due| due.since(now));
@@ -286,6 +286,7 @@ fn step_row(
     let kind = match &step.action {
         StepAction::Task(_) => "task",
         StepAction::Job(_) => "job",
+        StepAction::Publish(_) => "publish",
         StepAction::Gate(gate) => gate.awaits.as_str(),
     };
     let answers = match &step.action {

@@ -15,9 +15,10 @@ use crate::state::runs::check_set;
 /// Number of warnings of each kind.
 const WARNINGS_SHOWN: usize = 10;
 
-/// The warnings for a job, if it is a workflow. The jobs of its `file` count as submitted.
+/// The warnings for a job's workflow and topics. The jobs of its `file` count as submitted.
 pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
-    let Some(workflow) = &spec.workflow else { return Vec::new() };
+    let of_topic = state.topic_problem(spec).map(|why| format!("job {}: {why}", spec.id()));
+    let Some(workflow) = &spec.workflow else { return of_topic.into_iter().collect() };
     let find = |name: &JobName| {
         let id = JobId { project: spec.project.clone(), name: name.clone() };
         let of_state = || state.job(&id).filter(|job| !job.purged).map(|job| &**job.spec());
@@ -46,7 +47,7 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
     }
     found.extend(missing_output(workflow, &find));
     found.extend(of_triggers(workflow, &find).take(WARNINGS_SHOWN));
-    found.into_iter().map(|text| format!("job {id}: {text}")).collect()
+    found.into_iter().map(|text| format!("job {id}: {text}")).chain(of_topic).collect()
 }
 
 type JobLookup<'f> = &'f dyn Fn(&JobName) -> Option<&'f JobSpec>;
@@ -70,7 +71,7 @@ fn of_steps<'f>(
             {
                 "from: this cluster has no tokens, so that anybody can approve".to_owned()
             }
-            StepAction::Gate(_) | StepAction::Task(_) => return None,
+            StepAction::Gate(_) | StepAction::Task(_) | StepAction::Publish(_) => return None,
         };
         Some(format!("{}{why}", workflow.path_of(step)))
     })

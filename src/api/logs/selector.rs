@@ -108,7 +108,7 @@ impl LogSelector {
         let mut steps = job.spec().workflow.iter().flat_map(|workflow| &workflow.steps);
         let child = steps.find_map(|step| match &step.action {
             StepAction::Job(starts) => Some(starts.id(id)),
-            StepAction::Task(_) | StepAction::Gate(_) => None,
+            StepAction::Task(_) | StepAction::Gate(_) | StepAction::Publish(_) => None,
         });
         let run = self.index.map(|number| RunId { job: id.clone(), number });
         let has_ended =

@@ -87,6 +87,7 @@ fn trigger(trigger: &Trigger) -> Value {
         }
         TriggerEvent::Variable(path) => put(&mut map, "variable", json!(path.as_str())),
         TriggerEvent::Push(source) => put(&mut map, "push", json!(source.as_str())),
+        TriggerEvent::Topic(topic) => put(&mut map, "topic", json!(topic.to_string())),
         TriggerEvent::Webhook => put(&mut map, "webhook", json!(true)),
     }
     put_unless_empty(&mut map, "inputs", json!(trigger.inputs));
@@ -128,6 +129,7 @@ fn step(step: &Step, spec: &JobSpec, workflow: &Workflow) -> Value {
             put(&mut map, "job", json!(job.job.as_str()));
             put_unless_empty(&mut map, "set", json!(job.set));
         }
+        StepAction::Publish(one) => put(&mut map, "publish", crate::topics::write_publish(one)),
         StepAction::Gate(one) => gate(&mut map, one, workflow),
     }
     Value::Object(map)

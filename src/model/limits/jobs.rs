@@ -175,6 +175,8 @@ pub const FORMAT_2_CELLS_MAX: usize = 10_000_000;
 pub const CONCURRENCY_GROUP_BYTES_MAX: usize = 256;
 /// Runs of one workflow that have not ended.
 pub const RUNS_ACTIVE_MAX: usize = 100_000;
+/// Active runs of a workflow at which a topic trigger with `overlap: allow` waits.
+pub const TOPIC_RUNS_ACTIVE_MAX: usize = 100;
 /// Ended runs that are kept of each workflow.
 pub const RUNS_KEPT_PER_JOB: usize = 100;
 /// Files that a cached step gets from one other step or cell; with more, it always runs.

@@ -25,7 +25,7 @@ impl Step {
     pub fn cache(&self) -> Option<StepCache> {
         match &self.action {
             StepAction::Task(task) => task.cache,
-            StepAction::Job(_) | StepAction::Gate(_) => None,
+            StepAction::Job(_) | StepAction::Gate(_) | StepAction::Publish(_) => None,
         }
     }
 }

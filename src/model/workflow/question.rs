@@ -84,7 +84,7 @@ impl Step {
     pub fn questions(&self) -> impl Iterator<Item = (&String, &QuestionSpec)> {
         let task = match &self.action {
             StepAction::Task(task) => task.spec.tasks.first(),
-            StepAction::Job(_) | StepAction::Gate(_) => None,
+            StepAction::Job(_) | StepAction::Gate(_) | StepAction::Publish(_) => None,
         };
         task.into_iter().flat_map(|task| &task.options.step.questions)
     }

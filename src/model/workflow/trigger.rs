@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::TopicRef;
 use crate::model::expression::{Value, text};
 use crate::model::name::{JobName, SourceName};
 use crate::model::schedule::Schedule;
@@ -60,6 +61,8 @@ pub enum TriggerEvent {
     Webhook,
     /// A source of the project has applied a new commit.
     Push(SourceName),
+    /// A topic has a message.
+    Topic(TopicRef),
 }
 
 impl TriggerEvent {
@@ -71,6 +74,7 @@ impl TriggerEvent {
             Self::Variable(_) => "variable",
             Self::Webhook => "webhook",
             Self::Push(_) => "push",
+            Self::Topic(_) => "topic",
         }
     }
 
@@ -84,6 +88,18 @@ impl TriggerEvent {
             Self::Job { .. } => &["kind", "job", "run", "version", "time", "date"],
             Self::Variable(_) => &["kind", "path", "time", "date"],
             Self::Webhook => &["kind", "body", "time", "date"],
+            Self::Topic(_) => &[
+                "kind",
+                "topic",
+                "topic_subject",
+                "seq",
+                "key",
+                "id",
+                "publisher",
+                "body",
+                "time",
+                "date",
+            ],
             Self::Push(_) => {
                 &["kind", "source", "ref", "commit", "author", "subject", "time", "date"]
             }

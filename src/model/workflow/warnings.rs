@@ -171,7 +171,7 @@ fn step_value_type(
     let outputs = match &other.action {
         StepAction::Task(task) => Some(&task.outputs),
         StepAction::Gate(gate) => gate.awaits.answers(),
-        StepAction::Job(_) => None,
+        StepAction::Job(_) | StepAction::Publish(_) => None,
     };
     let output =
         |key: &str| outputs.and_then(|outputs| outputs.get(key)).map(|kind| kind.as_type());

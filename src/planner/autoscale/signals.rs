@@ -7,6 +7,7 @@ use crate::model::autoscale::ScalingSignal;
 use crate::model::name::{AllocId, JobId};
 use crate::model::proxy::ServiceTraffic;
 use crate::model::time::Timestamp;
+use crate::model::topic::TopicRight;
 use crate::state::{Job, State};
 
 /// With fewer responses in a report, a single one would decide the latency.
@@ -40,6 +41,7 @@ impl ScalingInputs {
             total.is_finite().then_some(load)
         };
         let latency = match signal {
+            ScalingSignal::Backlog => return whole(backlog(state, id, job)? as f64),
             ScalingSignal::Query => return whole(*self.queries.get(id)?),
             ScalingSignal::Requests => {
                 return whole(self.traffic.get(id)?.iter().map(|one| one.rate).sum());
@@ -72,6 +74,22 @@ impl ScalingInputs {
             missing: replicas.len() as u32 - measured,
         })
     }
+}
+
+/// The messages that a service has to process; none without the topic or its grant.
+fn backlog(state: &State, id: &JobId, job: &Job) -> Option<u64> {
+    let source = job.spec().autoscale.as_ref()?.backlog.as_ref()?;
+    let topic = source.topic.id(&id.project);
+    let topic = state.topics().authorize(&id.project, &topic, TopicRight::Subscribe).ok()?;
+    let own = topic.subscriptions().filter(|one| one.id.project == id.project);
+    let own = own.filter(|one| match source.subscription.as_deref() {
+        Some(name) => name == &*one.id.name,
+        // Not those of triggers.
+        None => !one.id.name.contains('.'),
+    });
+    let largest = own.map(|one| one.backlog().saturating_sub(one.delayed())).max();
+    // It takes a replica to create the subscription.
+    Some(largest.unwrap_or(topic.count().min(1)))
 }
 
 /// The 95th percentile in seconds; 0 with little traffic, none if requests pile up unanswered.

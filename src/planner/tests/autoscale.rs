@@ -6,10 +6,13 @@ use crate::jobfile::{self, Format};
 use crate::model::project::SettingsPatch;
 use crate::model::proxy::ServiceTraffic;
 use crate::model::quota::Measure;
+use crate::model::topic::{SubscriptionId, TopicId, TopicSpec};
 use crate::state::Job;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
+use crate::state::runs::RunChange;
+use crate::state::topics::{PutMode, TopicChange};
 
 const BY_CPU: &str = "autoscale: { min: 2, max: 12, cpu: 70% }";
 const EXPOSED: &str = "ports: { http: 80 }, expose: { http: { host: a.example } }";
@@ -179,4 +182,29 @@ fn a_forecast_starts_replicas_within_the_quota() {
     s.inputs.predicted.insert(web(), 9);
     assert_eq!(s.run(30, Some(0.01)), 4);
     assert!(s.sentence().contains("predicted load") && s.sentence().contains("quota"));
+}
+
+#[test]
+fn a_backlog_scales_from_zero_and_a_missing_subscription_starts_one_replica() {
+    let mut s = Scenario::new("autoscale: { min: 0, backlog: { topic: a, per_replica: 10 } }");
+    assert_eq!(s.run(400, None), 1);
+    assert!(s.sentence().contains("the backlog was not measured"));
+    let topic = TopicId::new(&web().project, "a").unwrap();
+    let (spec, mode) = (TopicSpec::named("a").into(), PutMode::Create);
+    s.cluster.apply(TopicChange::Put { topic: topic.clone(), spec, mode }.into());
+    assert_eq!(s.run(400, None), 0);
+
+    let text = "job: send\nproject: shop\nsteps:
+  now: { matrix: { at: '${{ 35 }}' }, publish: { topic: a, body: x } }
+  later: { matrix: { at: '${{ 35 }}' }, publish: { topic: a, body: x, delay: 1h } }";
+    let spec = jobfile::read(text, Format::Yaml).unwrap().remove(0);
+    let (job, (inputs, trigger, by)) = (spec.id(), Default::default());
+    s.cluster.submit(spec);
+    s.cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
+    assert_eq!((s.run(1, None), s.run(60, None)), (1, 1));
+
+    let subscription = SubscriptionId::new(&web().project, "work").unwrap();
+    let (spec, mode) = (Default::default(), PutMode::Create);
+    s.cluster.apply(TopicChange::Subscribe { topic, subscription, spec, mode }.into());
+    assert_eq!(s.run(60, None), 4);
 }

@@ -10,6 +10,7 @@ mod condition;
 mod evaluator;
 mod jobs;
 mod measured;
+mod topics;
 #[cfg(test)]
 mod tests;
 
@@ -96,6 +97,24 @@ pub const RULES: &[BuiltinRule] = {
         ),
         warning("BudgetWarning", 0, State(budgets::warnings), "a budget has reached a threshold"),
         warning("BudgetExhausted", 0, State(budgets::exhausted), "a budget has stopped a step"),
+        warning(
+            "TopicBacklogOld",
+            0,
+            State(topics::old_backlogs),
+            "a message has waited for 15 minutes",
+        ),
+        warning(
+            "TopicDeadLetters",
+            0,
+            State(topics::dead_letters),
+            "a subscription has dead letters",
+        ),
+        warning(
+            "TopicUnavailable",
+            300,
+            State(topics::unavailable),
+            "a job's topic or grant is missing",
+        ),
         warning("ScheduledRunFailed", 0, State(jobs::failed_runs), "a scheduled run has failed"),
         warning(
             "ScheduledRunMissed",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::budget_series;
+use super::{budget_series, topic_series};
 use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
@@ -35,6 +35,7 @@ pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch>
         .jobs()
         .filter_map(|(id, job)| progress_series(state, id, job))
         .chain(budget_series::of_projects(state, now))
+        .chain(topic_series::groups(state, now))
         .peekable();
     while groups.peek().is_some() {
         let groups = groups.by_ref().take(JOBS_PER_BATCH).collect();

@@ -218,6 +218,7 @@ impl ApplyContext<'_> {
                 StepAction::Task(_) => self.enqueue_cell(run, index, cell, step),
                 StepAction::Job(job) => self.start_child(run, index, cell, job),
                 StepAction::Gate(gate) => self.open_gate(run, index, gate),
+                StepAction::Publish(publish) => self.publish_cell(run, index, cell, publish),
             }
         }
     }

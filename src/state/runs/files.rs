@@ -72,7 +72,7 @@ impl State {
                 continue;
             }
             match &workflow.steps[usize::from(index)].action {
-                StepAction::Gate(_) => next.extend(needs(index)),
+                StepAction::Gate(_) | StepAction::Publish(_) => next.extend(needs(index)),
                 StepAction::Task(task) if !task.artifacts.is_empty() => found.push(index),
                 StepAction::Task(_) | StepAction::Job(_) => {}
             }

@@ -32,6 +32,7 @@ mod shared;
 mod spending;
 mod start;
 mod table;
+mod topics;
 mod triggers;
 
 #[cfg(test)]

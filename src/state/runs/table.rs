@@ -17,6 +17,7 @@ use crate::model::name::{JobId, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, StepStatus};
 use crate::model::time::Timestamp;
+use crate::model::topic::TopicId;
 use crate::model::workflow::{StepAction, TriggerEvent};
 use crate::state::time::{change_each, shift_all};
 
@@ -67,6 +68,9 @@ pub struct WorkflowState {
     /// The first scheduled time that was skipped, if no run has started since; none in format 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missed: Option<Timestamp>,
+    /// The topics in which its triggers may have a subscription.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<TopicId>,
 }
 
 /// All runs.

@@ -10,6 +10,7 @@ mod patterns;
 mod pipeline;
 mod questions;
 mod results;
+mod topics;
 mod traces;
 mod triggers;
 

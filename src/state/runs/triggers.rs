@@ -11,12 +11,13 @@ use super::{Run, RunChange, RunVerb};
 use crate::model::access::Digest;
 use crate::model::expression::{MeteredScope, Scope, Value, text};
 use crate::model::job::JobKind;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
 use crate::model::schedule::RunTime;
 use crate::model::source::SourceId;
 use crate::model::time::Timestamp;
+use crate::model::topic::TopicId;
 use crate::model::variable::{Layer, VariableKey};
 use crate::model::work;
 use crate::model::workflow::{JobEvent, Trigger, TriggerEvent};
@@ -54,6 +55,9 @@ pub(crate) enum TriggerKey {
     Job(JobId, JobEvent),
     Variable(VariableKey),
     Push(SourceId),
+    Topic(TopicId),
+    /// A project may be able to start runs for messages that wait.
+    RunCapacity(ProjectName),
 }
 
 /// Triggers by what they wait for.
@@ -61,7 +65,7 @@ pub(super) type TriggerIndex = OrdMap<TriggerKey, OrdSet<(JobId, u16)>>;
 
 type TriggerContext = BTreeMap<String, Value>;
 
-fn trigger_context(
+pub(super) fn trigger_context(
     kind: &str,
     more: impl IntoIterator<Item = (&'static str, Value)>,
 ) -> TriggerContext {
@@ -142,6 +146,10 @@ fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
             TriggerEvent::Push(name) => {
                 vec![TriggerKey::Push(SourceId { project: id.project.clone(), name: name.clone() })]
             }
+            TriggerEvent::Topic(topic) => vec![
+                TriggerKey::Topic(topic.id(&id.project)),
+                TriggerKey::RunCapacity(id.project.clone()),
+            ],
             TriggerEvent::Schedule(_) | TriggerEvent::Webhook => Vec::new(),
         };
         sources.into_iter().map(move |source| (source, index))
@@ -365,6 +373,23 @@ impl ApplyContext<'_> {
         self.start_with_inputs(id, trigger, order);
     }
 
+    /// Evaluates the inputs of a trigger.
+    pub(super) fn trigger_inputs(
+        &self,
+        trigger: &Trigger,
+        details: &TriggerContext,
+    ) -> Result<BTreeMap<String, Value>, String> {
+        let scope = TriggerScope { details, is_format_2: self.state.is_format_2() };
+        self.work.add(cost::ROW + work::of(&trigger.inputs));
+        self.metered(|_, meter| {
+            let input = |(name, value): (&String, &Value)| {
+                let value = text::fill_value(value, &MeteredScope(&scope, meter));
+                Ok((name.clone(), value.map_err(|why| format!("input {name} {why}"))?))
+            };
+            trigger.inputs.iter().map(input).collect()
+        })
+    }
+
     /// Starts a run with the inputs of a trigger. If it can't be, an event and the job's status say
     /// why, and a failed run unless the job is not meant to run.
     pub(super) fn start_with_inputs(
@@ -373,15 +398,7 @@ impl ApplyContext<'_> {
         trigger: &Trigger,
         mut order: RunRequest,
     ) {
-        let scope = TriggerScope { details: &order.trigger, is_format_2: self.state.is_format_2() };
-        self.work.add(cost::ROW + work::of(&trigger.inputs));
-        let inputs: Result<BTreeMap<_, _>, String> = self.metered(|_, meter| {
-            let input = |(name, value): (&String, &Value)| {
-                let value = text::fill_value(value, &MeteredScope(&scope, meter));
-                Ok((name.clone(), value.map_err(|why| format!("input {name} {why}"))?))
-            };
-            trigger.inputs.iter().map(input).collect()
-        });
+        let inputs = self.trigger_inputs(trigger, &order.trigger);
         let given = std::mem::take(&mut order.inputs);
         let started = inputs
             .map(|inputs| inputs.into_iter().chain(given).collect::<BTreeMap<_, _>>())
@@ -423,6 +440,7 @@ impl ApplyContext<'_> {
     /// Queues the follow-ups of an event: triggers fire, and steps whose job has ended are
     /// notified.
     pub(crate) fn handle_event(&mut self, event: &Event) {
+        self.wake_topic_triggers_after(event);
         if let Event::JobChanged { job, .. } | Event::DeploymentChanged { job, .. } = event
             && self.state.runs.parents.contains_key(job)
         {

@@ -4,6 +4,7 @@ mod budgets;
 mod cluster;
 mod jobs;
 mod measured;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
