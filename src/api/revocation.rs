@@ -118,7 +118,7 @@ impl TrackedConnection {
         }
     }
 
-    fn is_valid(&self, state: &State, now: Timestamp) -> bool {
+    pub(super) fn is_valid(&self, state: &State, now: Timestamp) -> bool {
         let used_tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
         used_tokens.iter().all(|UsedToken { token, roles, granted }| {
             let has = state.projects().memberships(&token.name);

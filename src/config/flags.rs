@@ -11,6 +11,7 @@ pub use super::error::SettingsError;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
+use super::nats_flags::NatsFlags;
 use super::network_flags::NetworkFlags;
 use super::proxy_flags::HostedProxyFlags;
 use super::secure_flags::{JoinFlags, SecureFlags};
@@ -107,6 +108,9 @@ pub struct ServerFlags {
     /// Marathon's API.
     #[command(flatten)]
     pub marathon: MarathonFlags,
+    /// The NATS endpoint.
+    #[command(flatten)]
+    pub nats: NatsFlags,
     /// The collector of traces.
     #[command(flatten)]
     pub traces: TraceFlags,
@@ -187,6 +191,9 @@ pub struct DevFlags {
     /// Marathon's API.
     #[command(flatten)]
     pub marathon: MarathonFlags,
+    /// The NATS endpoint.
+    #[command(flatten)]
+    pub nats: NatsFlags,
     /// The collector of traces.
     #[command(flatten)]
     pub traces: TraceFlags,
@@ -490,6 +497,8 @@ pub struct ServerPart {
     pub zookeeper: Option<zookeeper::config::Config>,
     /// Marathon's API, if enabled.
     pub marathon: Option<marathon::Config>,
+    /// The address of the NATS endpoint, if enabled.
+    pub nats_addr: Option<SocketAddr>,
     /// Where traces are sent, if anywhere.
     pub traces: Option<OtlpConfig>,
     /// Bytes of measurements to keep; 0: none.
@@ -557,6 +566,7 @@ impl ServerFlags {
             server,
             zookeeper,
             traces: self.traces.config()?,
+            nats_addr: self.nats.nats_addr,
             marathon: self.marathon.config(listeners, security.is_some())?,
             history_size,
             keys: self.security.keys(),
@@ -641,6 +651,7 @@ impl DevFlags {
             ("zk-addr", self.zk.zk_addr),
             ("zk-tls-addr", self.zk.zk_tls_addr),
             ("marathon-addr", self.marathon.marathon_addr),
+            ("nats-addr", self.nats.nats_addr),
         ];
         for (flag, addr) in addrs {
             let Some(addr) = addr else { continue };
@@ -677,6 +688,7 @@ impl DevFlags {
             server,
             zookeeper,
             traces: self.traces.config()?,
+            nats_addr: self.nats.nats_addr,
             marathon: self.marathon.config(listeners, false)?,
             history_size,
             security,

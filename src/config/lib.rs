@@ -17,6 +17,7 @@ mod flags;
 mod guard_flags;
 mod log_flags;
 mod marathon_flags;
+mod nats_flags;
 mod network_flags;
 mod runner;
 mod proxy_flags;
@@ -36,6 +37,7 @@ pub use self::flags::{
 pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
 pub use self::log_flags::LogFlags;
 pub use self::marathon_flags::MarathonFlags;
+pub use self::nats_flags::NatsFlags;
 pub use self::network_flags::NetworkFlags;
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};
 pub use self::runner::{ProcessFailure, ProcessRunner, RELOADED, StopSignals};

@@ -70,6 +70,7 @@ pub const PAGES: &[Page] = pages![
     "cluster-networks"
     "load-balancer"
     "route-rules"
+    "nats"
     "commands"
     "settings"
     "metrics"

@@ -10,6 +10,7 @@ use orch_config as config;
 use orch_consensus as consensus;
 use orch_env::{self as env, clock, net, observe};
 use orch_model::{self as model, limits};
+use orch_nats as nats;
 use orch_network as network;
 use orch_series as series;
 use orch_server as server;

@@ -26,6 +26,7 @@ use crate::env::staged_binaries::StagedBinaries;
 use crate::env::{Env, Offload, memory};
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
+use crate::nats::NatsEndpoint;
 use crate::net::Listener;
 use crate::observe::metrics::Metrics;
 use crate::server::access::trust::TrustController;
@@ -105,7 +106,7 @@ impl Server {
 
     async fn start_with(
         (storage, tuning): (Storage, Tuning),
-        ServerListeners { rpc, api, marathon }: ServerListeners,
+        ServerListeners { rpc, api, marathon, nats }: ServerListeners,
         part: ServerPart,
         hosted: Vec<MemberId>,
         env: Env,
@@ -238,6 +239,10 @@ impl Server {
         let range = part.server.network_range;
         let networks =
             server::networks::NetworkService::start(consensus.clone(), range, &supervisor);
+        let nats_endpoint = part
+            .nats_addr
+            .map(|addr| NatsEndpoint::start(&consensus, addr, &supervisor, &listeners));
+        let nats_addr = nats_endpoint.as_ref().map(|endpoint| endpoint.client_addr.clone());
         let routes = Routes::new(services.raft)
             .add_service(services.cluster)
             .add_service(agents)
@@ -246,10 +251,12 @@ impl Server {
             .add_service(networks)
             .add_service(files.agent_service())
             .add_service(files.peer_service())
-            .add_service(SecretService::service(vault.clone(), security.is_some()))
+            .add_service(SecretService::service(vault.clone(), security.is_some(), nats_addr))
             .add_service(proxies)
             .add_service(zookeeper);
         let routes = admission.into_iter().fold(routes, Routes::add_service);
+        let routes =
+            nats_endpoint.iter().map(NatsEndpoint::service).fold(routes, Routes::add_service);
         let grpc =
             serve_members(rpc, routes, &consensus, security.as_ref(), audit.clone(), &listeners);
 
@@ -275,6 +282,9 @@ impl Server {
             supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
         }
         let mut tasks = vec![grpc, tokio::spawn(api::serve(api, context.clone()))];
+        if let Some((listener, endpoint)) = nats.zip(nats_endpoint) {
+            tasks.push(tokio::spawn(endpoint.serve(listener, context.clone())));
+        }
         if let Some((listener, config)) = marathon.zip(part.marathon) {
             tasks.push(tokio::spawn(api::serve_marathon(listener, context, config)));
         }
@@ -467,6 +477,7 @@ pub struct ServerListeners {
     rpc: Listener,
     api: Listener,
     marathon: Option<Listener>,
+    nats: Option<Listener>,
 }
 
 impl ServerListeners {
@@ -483,7 +494,11 @@ impl ServerListeners {
             }
             None => None,
         };
-        Ok(Self { rpc, api, marathon })
+        let nats = match part.nats_addr {
+            Some(addr) => Some(listen(env, "NATS clients", "nats-addr", addr).await?),
+            None => None,
+        };
+        Ok(Self { rpc, api, marathon, nats })
     }
 }
 

@@ -146,6 +146,15 @@ fn git_repositories() {
 }
 
 #[test]
+fn nats_operations() {
+    let inputs = [
+        "CONNECT {\"echo\":false,\"user\":\"a\"}\r\nPING\r\nSUB a.* q 1\r\nUNSUB 1 5\r\n",
+        "PUB a b 2\r\nhi\r\nHPUB a 18 20\r\nNATS/1.0\r\na: b\r\n\r\nhi\r\nPONG\r\n",
+    ];
+    feed(&inputs.map(Vec::from), readers::nats::feed);
+}
+
+#[test]
 fn netlink_replies() {
     let message = |kind: u16, payload: &[u8]| {
         let len = u32::try_from(16 + payload.len()).unwrap().to_ne_bytes();

@@ -131,6 +131,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
     ServerPart {
         api_addr,
         rpc_addr,
+        nats_addr: None,
         marathon: Some(orch::model::marathon::Config {
             addr: server_addr(number, MARATHON),
             tls: false,

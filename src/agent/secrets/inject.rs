@@ -191,6 +191,9 @@ impl SecretManager {
         if let Some(identity) = identity {
             write_identity(&dir, identity)?;
             orch_variables.push(("ORCH_ADDR", identity.servers.join(",")));
+            if !identity.nats_url.is_empty() {
+                orch_variables.push(("NATS_URL", identity.nats_url.clone()));
+            }
             for (variable, name) in
                 [("ORCH_TOKEN_FILE", TOKEN_FILE), ("ORCH_CACERT", AUTHORITIES_FILE)]
             {

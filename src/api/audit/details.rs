@@ -29,7 +29,7 @@ pub(crate) trait AuditDetails {
 }
 
 /// An object with the details; null if the request's path and query say everything.
-pub(super) fn of(command: &Command) -> Value {
+pub(crate) fn of(command: &Command) -> Value {
     match_command!(command, |change| change.audit_details(), {
         Command::SubmitJob { spec, .. } => job(&spec.id()),
         Command::AdoptJob { spec, adoptions } => {

@@ -93,6 +93,24 @@ pub(crate) async fn identify_marathon_client(
     with_caller(&context, credential, request, next).await
 }
 
+/// Like [`identify`], for a protocol other than HTTP.
+pub(crate) async fn identify_secret(
+    context: &Context,
+    from: SocketAddr,
+    tls: bool,
+    secret: Option<String>,
+) -> Caller {
+    let credential = match (&context.security, secret) {
+        (Some(_), Some(secret)) if tls => PresentedCredential::Secret(secret.into_bytes().into()),
+        (Some(_), None) if tls => PresentedCredential::Certificate(None),
+        (Some(security), _) if !security.accept_insecure => {
+            PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::ClearText))
+        }
+        _ => PresentedCredential::Known(CallerIdentity::Unchecked),
+    };
+    caller(context, from, credential).await.0
+}
+
 /// The secret as bearer, as `token=SECRET` of DC/OS, or as the password of basic authentication; as
 /// its user, if there is no password.
 fn marathon_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {

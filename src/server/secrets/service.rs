@@ -30,6 +30,8 @@ pub struct SecretService {
     vault: Vault,
     /// Whether this server checks tokens.
     secure: bool,
+    /// Where clients reach this server's NATS endpoint.
+    nats_addr: Option<String>,
 }
 
 /// The secrets that a call has read, for the audit log; in the extensions of its response.
@@ -48,8 +50,8 @@ fn status(error: VaultError) -> Status {
 
 impl SecretService {
     /// The service for a server's gRPC listener.
-    pub fn service(vault: Vault, secure: bool) -> SecretsServer<Self> {
-        SecretsServer::new(Self { vault, secure })
+    pub fn service(vault: Vault, secure: bool, nats_addr: Option<String>) -> SecretsServer<Self> {
+        SecretsServer::new(Self { vault, secure, nats_addr })
     }
 
     /// The secrets that a task uses, if the caller is the agent that runs it.
@@ -127,7 +129,18 @@ impl v1::secrets_server::Secrets for SecretService {
         let scheme = if secure { "https" } else { "http" };
         let servers = consensus.members().into_iter();
         let servers = servers.map(|server| format!("{scheme}://{}", server.api_addr)).collect();
-        Ok(Response::new(v1::JobIdentity { token, valid_ms: valid, authorities, servers }))
+        let scheme = if secure { "tls" } else { "nats" };
+        // Without a token, the URL names the project.
+        let user = if secure { String::new() } else { format!("{}@", alloc.job.project) };
+        let nats_url = self.nats_addr.as_ref().map(|addr| format!("{scheme}://{user}{addr}"));
+        let nats_url = nats_url.unwrap_or_default();
+        Ok(Response::new(v1::JobIdentity {
+            token,
+            valid_ms: valid,
+            authorities,
+            servers,
+            nats_url,
+        }))
     }
 
     async fn exchange(

@@ -15,6 +15,7 @@ pub mod log_entry;
 pub mod marathon;
 pub mod measurements;
 pub mod message;
+pub mod nats;
 pub mod netlink;
 pub mod policy;
 pub mod promql;

@@ -11,6 +11,7 @@ const SOURCE: &str = concat!(
     include_str!("../../../src/model/limits/servers.rs"),
     include_str!("../../../src/model/limits/agents.rs"),
     include_str!("../../../src/model/limits/git.rs"),
+    include_str!("../../../src/model/limits/nats.rs"),
     include_str!("../../../src/model/limits/alerts.rs"),
     include_str!("../../../src/model/limits/sources.rs"),
     include_str!("../../../src/model/limits/topics.rs"),

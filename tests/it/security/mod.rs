@@ -10,6 +10,7 @@ mod isolation;
 mod exports;
 mod limits;
 mod members;
+mod nats;
 mod origins;
 mod people;
 mod projects;

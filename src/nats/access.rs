@@ -1,0 +1,104 @@
+//! Who may publish and subscribe to which core subjects.
+//!
+//! A token needs its permission in the connection's project, for all names or for the topic that
+//! has the subject. In another project, a granted topic must have the subject.
+
+use crate::client::Client;
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::name::ProjectName;
+use crate::model::topic::{TopicId, TopicRight};
+use crate::state::State;
+use crate::subject;
+
+const PUBLISH: Permission = Permission::new(Verb::Publish, Kind::Topic);
+const SUBSCRIBE: Permission = Permission::new(Verb::Subscribe, Kind::Topic);
+/// A connection needs one of these.
+pub(crate) const PERMISSIONS: &[Permission] = &[
+    PUBLISH,
+    SUBSCRIBE,
+    Permission::new(Verb::Write, Kind::Topic),
+    Permission::new(Verb::Read, Kind::Topic),
+];
+const INBOX: &str = "_INBOX.";
+
+/// The topic that has every subject of a qualified pattern. Inboxes belong to none.
+fn topic_of(state: &State, qualified: &str) -> Option<TopicId> {
+    let (owner, pattern) = subject::split(qualified);
+    let owner: ProjectName = owner.parse().ok().filter(|_| !pattern.starts_with(INBOX))?;
+    let covers = |own: &String| subject::matches(own, pattern);
+    let topic = state.topics().of(&owner).find(|topic| topic.spec.subjects.iter().any(covers));
+    topic.map(|topic| topic.id.clone())
+}
+
+fn is_granted(state: &State, by: &ProjectName, qualified: &str, right: TopicRight) -> bool {
+    topic_of(state, qualified).is_some_and(|id| state.topics().authorize(by, &id, right).is_ok())
+}
+
+/// Checked for each message to another project, so that none follows a revocation.
+pub(crate) fn may_receive(state: &State, project: &ProjectName, qualified: &str) -> bool {
+    is_granted(state, project, qualified, TopicRight::Subscribe)
+}
+
+fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String> {
+    let Client { login, project, endpoint, .. } = client;
+    let (permission, can) = match right {
+        TopicRight::Publish => (PUBLISH, "publish"),
+        TopicRight::Subscribe => (SUBSCRIBE, "subscribe"),
+    };
+    if !written.starts_with('@') && login.may(permission, project, None) {
+        return Ok(());
+    }
+    let (state, qualified) = (endpoint.state(), subject::qualify(project.as_str(), written));
+    let (owner, rest) = subject::split(&qualified);
+    if owner == project.as_str() {
+        // A leading wildcard would also match the inboxes of others.
+        let topic =
+            topic_of(&state, &qualified).filter(|_| !subject::literal_prefix(rest).is_empty());
+        return login.needs(permission, project, topic.as_ref().map(|id| &*id.name));
+    }
+    login.needs(permission, project, None)?;
+    if is_granted(&state, project, &qualified, right) {
+        return Ok(());
+    }
+    let why = format!(
+        "project {project} has no grant for a topic with this subject; its owner can run: orch \
+         topic grant {owner}/TOPIC --to {project} --can {can}"
+    );
+    Err(login.refuse(&format!("{can} {written}"), why))
+}
+
+pub(crate) fn check_publish(client: &Client, written: &str) -> Result<(), String> {
+    check(client, written, TopicRight::Publish)
+        .map_err(|why| format!("Permissions Violation for Publish to \"{written}\": {why}"))
+}
+
+/// A reply subject is in the requester's own project.
+pub(crate) fn check_reply(written: &str, reply: &str) -> Result<(), String> {
+    if subject::is_literal(reply) && !reply.starts_with(['@', '$']) {
+        return Ok(());
+    }
+    Err(format!(
+        "Permissions Violation for Publish to \"{written}\": reply subject not valid; use one \
+         without wildcards that begins with neither @ nor $"
+    ))
+}
+
+pub(crate) fn check_subscribe(
+    client: &Client,
+    written: &str,
+    queue: Option<&str>,
+) -> Result<(), String> {
+    // Every client needs an inbox. Its second token is random, and no wildcard here.
+    if subject::literal_prefix(written).starts_with(INBOX) {
+        return Ok(());
+    }
+    let checked = if written.starts_with("$SYS.") || written.starts_with("$JS.") {
+        Err("system events and advisories are not supported".to_owned())
+    } else {
+        check(client, written, TopicRight::Subscribe)
+    };
+    checked.map_err(|why| {
+        let queue = queue.map(|queue| format!(" using queue \"{queue}\"")).unwrap_or_default();
+        format!("Permissions Violation for Subscription to \"{written}\"{queue}: {why}")
+    })
+}
