@@ -186,6 +186,16 @@ need_python_packages() {
   echo "$*" >"$directory/packages"
 }
 
+# need_node_packages DIRECTORY PACKAGE… : installs these from npm.
+need_node_packages() {
+  local directory=$1
+  shift
+  [ "$(cat "$directory/packages" 2>/dev/null)" != "$*" ] || return 0
+  mkdir -p "$directory"
+  npm install --loglevel error --ignore-scripts --no-audit --no-fund --prefix "$directory" "$@"
+  echo "$*" >"$directory/packages"
+}
+
 need_chromium() { need chromium chromium; }
 
 # A directory with a fresh Debian 12, kept for the next run, and the tools that test the package in it.

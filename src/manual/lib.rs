@@ -65,6 +65,7 @@ pub const PAGES: &[Page] = pages![
     "advice"
     "policies"
     "notifications"
+    "jetstream"
     "networking"
     "cluster-network-hosts"
     "cluster-networks"

@@ -34,6 +34,7 @@ mod history;
 mod hosts;
 mod images;
 mod inside;
+mod jetstream;
 mod job_options;
 mod jobs;
 mod limits;

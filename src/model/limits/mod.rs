@@ -10,6 +10,7 @@
 mod agents;
 mod alerts;
 mod git;
+mod jetstream;
 mod jobs;
 mod migration;
 mod nats;
@@ -20,6 +21,7 @@ mod topics;
 pub use self::agents::*;
 pub use self::alerts::*;
 pub use self::git::*;
+pub use self::jetstream::*;
 pub use self::jobs::*;
 pub use self::migration::*;
 pub use self::nats::*;

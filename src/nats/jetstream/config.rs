@@ -1,0 +1,222 @@
+//! Translates the configurations of streams and consumers to those of topics and subscriptions,
+//! and back. Settings that only JetStream has are kept in the metadata.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::error::{ApiError, ApiResult};
+use super::fields::{Fields, from_nanos, to_nanos};
+use crate::limits::{CLUSTER_TOPIC_BYTES_MAX, JETSTREAM_PULLS_MAX};
+use crate::model::time::{Millis, Timestamp};
+use crate::model::topic::{OnFull, StartAt, SubscriptionSpec, TopicRetention, TopicSpec};
+
+type Metadata = BTreeMap<String, String>;
+
+/// NATS reserves keys with this prefix for the server.
+const RESERVED: &str = "_nats.";
+const DESCRIPTION: &str = "_nats.description";
+const UNLIMITED: &str = "_nats.unlimited";
+const EPHEMERAL: &str = "_nats.ephemeral";
+const WAITING: &str = "_nats.max_waiting";
+/// `last` or a time: a start that becomes a sequence number when the consumer is created.
+pub(super) const START: &str = "_nats.start";
+
+fn read_metadata(fields: &mut Fields) -> ApiResult<Metadata> {
+    let mut metadata = fields.take::<Metadata>("metadata")?.unwrap_or_default();
+    metadata.retain(|key, _| !key.starts_with(RESERVED));
+    metadata
+        .extend(fields.take::<String>("description")?.map(|text| (DESCRIPTION.to_owned(), text)));
+    Ok(metadata)
+}
+
+fn with_metadata(mut config: Value, metadata: &Metadata) -> Value {
+    for (key, text) in metadata.iter().filter(|(key, _)| !key.starts_with(RESERVED)) {
+        config["metadata"][key] = json!(text);
+    }
+    config["description"] = json!(metadata.get(DESCRIPTION));
+    if let Some(fields) = config.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    config
+}
+
+fn or_unlimited(limit: Option<u64>) -> Value {
+    limit.map_or(Value::from(-1), Value::from)
+}
+
+fn prefixed(prefix: &str, subjects: &[String]) -> Vec<String> {
+    subjects.iter().map(|subject| format!("{prefix}{subject}")).collect()
+}
+
+pub(super) fn read_stream(name: &str, mut fields: Fields) -> ApiResult<TopicSpec> {
+    if fields.take::<String>("name")?.is_some_and(|given| given != name) {
+        return Err(ApiError::new(400, 10056, "name: differs from that in the subject"));
+    }
+    let mut spec = TopicSpec::named(name);
+    spec.subjects = fields.take("subjects")?.unwrap_or_else(|| vec![name.to_owned()]);
+    if spec.subjects.iter().any(|one| one.starts_with("$KV.") || one.starts_with("$O.")) {
+        return Err(ApiError::unsupported("key-value and object stores"));
+    }
+    spec.metadata = read_metadata(&mut fields)?;
+    spec.keep = fields.duration("max_age")?;
+    let size = fields.take::<u64>("max_bytes")?;
+    spec.size = size.unwrap_or(CLUSTER_TOPIC_BYTES_MAX);
+    if size.is_none() {
+        spec.metadata.insert(UNLIMITED.into(), String::new());
+    }
+    spec.max_messages = fields.take("max_msgs")?;
+    spec.max_message_bytes = fields.take("max_msg_size")?;
+    if fields.choice("discard", &["old", "new"])? == "old" {
+        spec.on_full = OnFull::DropOldest;
+    }
+    if fields.choice("retention", &["limits", "workqueue"])? == "workqueue" {
+        spec.retention = TopicRetention::WorkQueue;
+    }
+    let window = spec.duplicate_window.min(spec.keep.unwrap_or(spec.duplicate_window));
+    spec.duplicate_window = fields.duration("duplicate_window")?.unwrap_or(window);
+    // Every topic is on the disks of all servers, as the answer shows.
+    fields.choice("storage", &["file", "memory"])?;
+    fields.take::<u64>("num_replicas")?;
+    fields.choice("compression", &["none"])?;
+    fields.choice("persist_mode", &["default"])?;
+    fields.finish()?;
+    spec.check()?;
+    Ok(spec)
+}
+
+pub(super) fn write_stream(name: &str, prefix: &str, spec: &TopicSpec, servers: usize) -> Value {
+    let is_limited = spec.size < CLUSTER_TOPIC_BYTES_MAX || !spec.metadata.contains_key(UNLIMITED);
+    let config = json!({
+        "name": name,
+        "subjects": prefixed(prefix, &spec.subjects),
+        "retention": if spec.retention == TopicRetention::Limits { "limits" } else { "workqueue" },
+        "discard": if spec.on_full == OnFull::Reject { "new" } else { "old" },
+        "max_age": spec.keep.map_or(0, to_nanos),
+        "max_bytes": or_unlimited(is_limited.then_some(spec.size)),
+        "max_msgs": or_unlimited(spec.max_messages),
+        "max_msg_size": or_unlimited(spec.max_message_bytes),
+        "max_consumers": -1,
+        "max_msgs_per_subject": -1,
+        "duplicate_window": to_nanos(spec.duplicate_window),
+        "storage": "file",
+        "num_replicas": servers,
+    });
+    with_metadata(config, &spec.metadata)
+}
+
+pub(super) fn read_time(text: &str) -> Option<Timestamp> {
+    let time = text.parse::<jiff::Timestamp>().ok()?;
+    Some(Timestamp(u64::try_from(time.as_millisecond()).unwrap_or(0)))
+}
+
+fn read_start(fields: &mut Fields, spec: &mut SubscriptionSpec) -> ApiResult<()> {
+    let policies = ["all", "new", "last", "by_start_sequence", "by_start_time"];
+    let policy = fields.choice("deliver_policy", &policies)?;
+    match (policy, fields.take::<u64>("opt_start_seq")?, fields.take::<String>("opt_start_time")?) {
+        ("all", None, None) => {}
+        ("new", None, None) => spec.start = StartAt::New,
+        ("by_start_sequence", Some(seq), None) => spec.start = StartAt::Sequence(seq),
+        ("last", None, None) => {
+            spec.metadata.insert(START.into(), policy.into());
+        }
+        ("by_start_time", None, Some(time)) if read_time(&time).is_some() => {
+            spec.metadata.insert(START.into(), time);
+        }
+        _ => {
+            let text = "deliver_policy: set opt_start_seq with by_start_sequence, a valid \
+                        opt_start_time with by_start_time, and neither otherwise";
+            return Err(ApiError::new(400, 10094, text));
+        }
+    }
+    Ok(())
+}
+
+/// A consumer's name, if it has one, and its settings. The caller resolves [`START`].
+pub(super) fn read_consumer(
+    prefix: &str,
+    mut fields: Fields,
+) -> ApiResult<(Option<String>, SubscriptionSpec)> {
+    if fields.take::<String>("deliver_subject")?.is_some() {
+        return Err(ApiError::invalid(
+            "deliver_subject: push consumers are not supported by orch; use a pull consumer",
+        ));
+    }
+    let (name, durable) = (fields.take::<String>("name")?, fields.take::<String>("durable_name")?);
+    if name.is_some() && durable.is_some() && name != durable {
+        return Err(ApiError::new(400, 10132, "durable_name: must be the same as name"));
+    }
+    let mut filters = fields.take::<Vec<String>>("filter_subjects")?.unwrap_or_default();
+    filters.extend(fields.take::<String>("filter_subject")?);
+    let backoff = fields.take::<Vec<u64>>("backoff")?.unwrap_or_default();
+    let default = SubscriptionSpec::default();
+    let mut spec = SubscriptionSpec {
+        filters: filters
+            .iter()
+            .map(|one| one.strip_prefix(prefix).unwrap_or(one).to_owned())
+            .collect(),
+        auto_ack: fields.choice("ack_policy", &["none", "explicit"])? == "none",
+        ack_wait: fields.duration("ack_wait")?.unwrap_or(default.ack_wait),
+        backoff: backoff.into_iter().map(from_nanos).collect(),
+        max_deliver: fields
+            .limit("max_deliver")?
+            .or(default.max_deliver)
+            .filter(|max| *max != u32::MAX),
+        max_ack_pending: fields.limit("max_ack_pending")?.unwrap_or(default.max_ack_pending),
+        idle_timeout: fields.duration("inactive_threshold")?,
+        metadata: read_metadata(&mut fields)?,
+        ..default
+    };
+    read_start(&mut fields, &mut spec)?;
+    if durable.is_none() {
+        spec.metadata.insert(EPHEMERAL.into(), String::new());
+        spec.idle_timeout.get_or_insert(Millis::from_secs(5));
+    }
+    if let Some(max) = fields.take::<usize>("max_waiting")?.filter(|max| *max < JETSTREAM_PULLS_MAX)
+    {
+        spec.metadata.insert(WAITING.into(), max.to_string());
+    }
+    fields.take::<bool>("mem_storage")?;
+    fields.take::<u64>("num_replicas")?;
+    fields.choice("replay_policy", &["instant"])?;
+    fields.choice("priority_policy", &["none"])?;
+    fields.finish()?;
+    spec.check()?;
+    Ok((name.or(durable), spec))
+}
+
+pub(super) fn max_waiting(spec: &SubscriptionSpec) -> usize {
+    spec.metadata.get(WAITING).and_then(|max| max.parse().ok()).unwrap_or(JETSTREAM_PULLS_MAX)
+}
+
+pub(super) fn write_consumer(name: &str, prefix: &str, spec: &SubscriptionSpec) -> Value {
+    let (policy, seq, time) = match (spec.metadata.get(START).map(String::as_str), spec.start) {
+        (Some("last"), _) => ("last", None, None),
+        (Some(time), _) => ("by_start_time", None, Some(time)),
+        (None, StartAt::First) => ("all", None, None),
+        (None, StartAt::New) => ("new", None, None),
+        (None, StartAt::Sequence(seq)) => ("by_start_sequence", Some(seq), None),
+    };
+    let filters = prefixed(prefix, &spec.filters);
+    let backoff: Vec<u64> = spec.backoff.iter().copied().map(to_nanos).collect();
+    let pending = (spec.max_ack_pending != u32::MAX).then_some(u64::from(spec.max_ack_pending));
+    let config = json!({
+        "name": name,
+        "durable_name": (!spec.metadata.contains_key(EPHEMERAL)).then_some(name),
+        "deliver_policy": policy,
+        "opt_start_seq": seq,
+        "opt_start_time": time,
+        "filter_subject": filters.first().filter(|_| filters.len() == 1),
+        "filter_subjects": (filters.len() > 1).then_some(&filters),
+        "ack_policy": if spec.auto_ack { "none" } else { "explicit" },
+        "ack_wait": to_nanos(spec.ack_wait),
+        "backoff": (!backoff.is_empty()).then_some(&backoff),
+        "max_deliver": or_unlimited(spec.max_deliver.map(u64::from)),
+        "max_ack_pending": or_unlimited(pending),
+        "max_waiting": max_waiting(spec),
+        "inactive_threshold": spec.idle_timeout.map(to_nanos),
+        "replay_policy": "instant",
+        "num_replicas": 0,
+    });
+    with_metadata(config, &spec.metadata)
+}

@@ -1,0 +1,41 @@
+"""Checks what only orch does, as project billing: grants.py URL DEVELOPER_TOKEN VIEWER_TOKEN."""
+
+import asyncio
+import sys
+
+import nats
+from nats.js.errors import APIError
+
+
+async def refused(call, code, text=""):
+    try:
+        await call
+    except APIError as error:
+        assert error.code == code and text in error.description, error
+    else:
+        raise AssertionError("not refused")
+
+
+async def main(url, *tokens):
+    connections = [await nats.connect(url, token=token, connect_timeout=30) for token in tokens]
+    js, viewer = (nc.jetstream(timeout=30) for nc in connections)
+    assert [info.config.name for info in await js.streams_info()] == ["orders@shop"]
+    pull = await js.pull_subscribe("@shop.orders", "invoices")
+    (message,) = await pull.fetch(1, 30)
+    assert (message.subject, message.data) == ("@shop.orders", b"7"), message
+    assert message.headers["Orch-Key"] == "alice", message
+    await message.ack_sync(30)
+    await refused(js.stream_info("private@shop"), 404)
+    await refused(js.get_msg("private@shop", 1), 404)
+    await refused(js.delete_stream("orders@shop"), 403)
+    await refused(js.subscribe("@shop.orders"), 400, "push consumers")
+    await refused(js.create_key_value(bucket="b"), 400, "key-value")
+    await refused(viewer.get_msg("orders@shop", 1), 403)
+    await refused(viewer.add_stream(name="mine"), 403)
+    await refused(js.publish("@shop.orders", b"8"), 403)
+    for nc in connections:
+        await nc.close()
+    print("done")
+
+
+asyncio.run(main(*sys.argv[1:]))
