@@ -70,6 +70,12 @@ impl ClusterClient {
         response.json().await.map_err(BenchError::api)
     }
 
+    /// The number of servers that vote.
+    pub(super) async fn voters(&self) -> Result<usize, BenchError> {
+        let page: Page<Value> = self.read("servers").await?;
+        Ok(page.items.iter().filter(|row| row["role"] != "learner").count())
+    }
+
     /// All jobs.
     pub(super) async fn jobs(&self) -> Result<Vec<JobRow>, BenchError> {
         let page: Page<JobRow> = self.read("jobs?limit=1000").await?;

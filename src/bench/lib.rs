@@ -48,6 +48,7 @@ mod source;
 pub mod start;
 pub mod store;
 mod tables;
+mod topic;
 mod topology;
 pub mod tree;
 mod warm_steps;

@@ -171,6 +171,10 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             let rows = runtime()?.block_on(crate::source::run(&dir, jobs, runs)).map_err(failed)?;
             figures(&rows, context)
         }
+        BenchVerb::Topic { messages, runs, dir } => {
+            let dir = dir.unwrap_or_else(std::env::temp_dir);
+            runtime()?.block_on(crate::topic::run(&dir, messages, runs, context))
+        }
         BenchVerb::Start { image, containers, parallel, runs } => {
             let api = first_server(context)?;
             let options = start::Options { api, image, containers, parallel, runs };

@@ -258,6 +258,18 @@ pub enum BenchVerb {
         #[arg(long)]
         dir: Option<PathBuf>,
     },
+    /// Publish and consume messages on three servers, and on nats-server for comparison
+    Topic {
+        /// Number of messages of 256 bytes in each run
+        #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(1..=400_000))]
+        messages: u32,
+        /// How often to repeat each measurement
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+        runs: u32,
+        /// Directory for the servers' data [default: the one for temporary files]
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
     /// Start containers with orch, and with docker run for comparison
     Start {
         /// A local image with sh, sleep and httpd, for example busybox
