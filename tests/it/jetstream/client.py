@@ -7,9 +7,10 @@ import asyncio
 import json
 import sys
 
-import nats
 from nats.js.api import ConsumerConfig
 from nats.js.errors import APIError
+
+import nats
 
 WAIT = 30
 
@@ -19,7 +20,7 @@ async def refused(what, call):
         await call
     except APIError as error:
         print(what, error.code, error.err_code)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         print(what, "timeout")
     except nats.errors.Error as error:
         print(what, type(error).__name__)

@@ -3,8 +3,9 @@
 import asyncio
 import sys
 
-import nats
 from nats.js.errors import APIError
+
+import nats
 
 
 async def refused(call, code, text=""):

@@ -13,6 +13,7 @@ const SOURCE: &str = concat!(
     include_str!("../../../src/model/limits/git.rs"),
     include_str!("../../../src/model/limits/nats.rs"),
     include_str!("../../../src/model/limits/alerts.rs"),
+    include_str!("../../../src/model/limits/jetstream.rs"),
     include_str!("../../../src/model/limits/sources.rs"),
     include_str!("../../../src/model/limits/topics.rs"),
     include_str!("../../../src/model/limits/migration.rs"),
