@@ -39,7 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_audit, Read, Audit, Cluster).a
 
 /// Query parameters that are never secret. Only the program of a command is recorded: arguments
 /// often contain passwords.
-const RECORDED_PARAMETERS: [&str; 23] = [
+const RECORDED_PARAMETERS: [&str; 24] = [
     "project",
     "job",
     "allocation",
@@ -47,6 +47,7 @@ const RECORDED_PARAMETERS: [&str; 23] = [
     "task",
     "step",
     "cell",
+    "subscription",
     "port",
     "index",
     "version",
@@ -243,7 +244,8 @@ pub(super) async fn record(
         uri: request.uri().clone(),
         progress: AuditProgress::default(),
         // Anybody can send these two, and could fill the log with them.
-        is_recorded: (!reads && !is_login) || requirements().is_audited(route),
+        is_recorded: (!reads && !is_login && !requirements().is_traffic(route))
+            || requirements().is_audited(route),
     };
     let response = PROGRESS.scope(asked.progress.clone(), next.run(request)).await;
     let has_logged_in = asked.progress.lock().who.is_some();

@@ -260,7 +260,7 @@ impl<T: DeserializeOwned + Default + Send + 'static> FromRequest<Context> for Op
     }
 }
 
-async fn read_json<T: DeserializeOwned + Send + 'static>(
+pub(super) async fn read_json<T: DeserializeOwned + Send + 'static>(
     context: &Context,
     body: Bytes,
 ) -> Result<T, Problem> {

@@ -87,6 +87,7 @@ mod sse;
 mod submit;
 mod system;
 mod time;
+mod topics;
 mod traces;
 mod usage;
 mod variables;
@@ -116,14 +117,8 @@ const RESOURCES: &[permissions::Resources] = &[
     alerts::RESOURCES,
     &[adopt::ROUTES, allocations::ROUTES, audit::ROUTES],
     console::RESOURCES,
-    &[
-        deployments::ROUTES,
-        endpoints::ROUTES,
-        events::ROUTES,
-        exec::ROUTES,
-        files::ROUTES,
-        forward::ROUTES,
-    ],
+    &[deployments::ROUTES, endpoints::ROUTES, events::ROUTES],
+    &[exec::ROUTES, files::ROUTES, forward::ROUTES],
     measurements::RESOURCES,
     &[jobs::ROUTES],
     live::RESOURCES,
@@ -145,6 +140,7 @@ const RESOURCES: &[permissions::Resources] = &[
         usage::ROUTES,
     ],
     sources::RESOURCES,
+    topics::RESOURCES,
     variables::RESOURCES,
     volumes::RESOURCES,
     zk::RESOURCES,

@@ -52,6 +52,7 @@ pub(crate) struct Route {
     pub(crate) describe: Option<fn() -> UtoipaMethodRouter<Context>>,
     pub(crate) requirement: Requirement,
     pub(crate) is_audited: bool,
+    pub(crate) is_traffic: bool,
 }
 
 impl Route {
@@ -59,6 +60,12 @@ impl Route {
     /// data that may be secret.
     pub(crate) const fn audited(self) -> Self {
         Self { is_audited: true, ..self }
+    }
+
+    /// Keeps the writes of a path out of the audit log, except for refusals: they carry messages,
+    /// whose rows would displace all others.
+    pub(crate) const fn traffic(self) -> Self {
+        Self { is_traffic: true, ..self }
     }
 }
 
@@ -91,6 +98,7 @@ macro_rules! route {
                 None
             },
             is_audited: false,
+            is_traffic: false,
             requirement: $requirement,
         }
     };
@@ -102,6 +110,7 @@ pub(crate) use route;
 pub(super) struct Requirements {
     by_path: BTreeMap<String, Vec<(MethodFilter, Requirement)>>,
     audited_paths: BTreeSet<String>,
+    traffic_paths: BTreeSet<String>,
 }
 
 impl Requirements {
@@ -109,12 +118,20 @@ impl Requirements {
         if route.is_audited {
             self.audited_paths.insert(path.clone());
         }
+        if route.is_traffic {
+            self.traffic_paths.insert(path.clone());
+        }
         self.by_path.entry(path).or_default().push((method, route.requirement));
     }
 
     /// Whether reads of a route are recorded in the audit log.
     pub(super) fn is_audited(&self, route: &str) -> bool {
         self.audited_paths.contains(route)
+    }
+
+    /// Whether writes of a route are left out of the audit log.
+    pub(super) fn is_traffic(&self, route: &str) -> bool {
+        self.traffic_paths.contains(route)
     }
 
     /// What a request needs; a valid token if there is no such route.

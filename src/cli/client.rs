@@ -69,6 +69,8 @@ pub(super) struct ApiCall {
     key: Option<String>,
     /// Send no idempotency key, and don't retry once a server may have received the request.
     unkeyed: bool,
+    /// Send no idempotency key, but retry.
+    is_repeatable: bool,
     /// What to try after a 404.
     hint: String,
 }
@@ -92,6 +94,7 @@ impl ApiCall {
             header: None,
             key: None,
             unkeyed: false,
+            is_repeatable: false,
             hint: String::new(),
         }
     }
@@ -155,6 +158,12 @@ impl ApiCall {
     /// For a write that is not a command of the replicated state, which stores the keys.
     pub(super) fn without_key(mut self) -> Self {
         self.unkeyed = true;
+        self
+    }
+
+    /// For a write without a key that does no harm if it is applied twice.
+    pub(super) fn repeatable(mut self) -> Self {
+        self.is_repeatable = true;
         self
     }
 
@@ -314,7 +323,7 @@ impl ApiClient {
     /// Sends a request until a server responds without an error. Retries for a while when the
     /// cluster has no leader.
     pub(super) async fn send(&self, mut call: ApiCall) -> Result<Response, Failure> {
-        if call.method != Method::GET && !call.unkeyed {
+        if call.method != Method::GET && !call.unkeyed && !call.is_repeatable {
             let key = format!("{:016x}{:016x}", self.clock.random(), self.clock.random());
             call.key = Some(key);
         }
@@ -574,7 +583,7 @@ async fn read_error(response: Response, call: &ApiCall, server: &ApiServer) -> F
         failure.hint.clone_from(&call.hint);
     }
     // A write without a key might be applied twice.
-    let repeatable = call.key.is_some() || call.method == Method::GET;
+    let repeatable = call.key.is_some() || call.is_repeatable || call.method == Method::GET;
     failure.retryable &= repeatable || status == StatusCode::SERVICE_UNAVAILABLE;
     // It was not carried out.
     if status == StatusCode::TOO_MANY_REQUESTS && is_short_wait {

@@ -21,7 +21,7 @@ use crate::cluster::{
     start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
-use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, source, stop};
+use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, source, stop, topic};
 use crate::migration::{migrate, zk};
 use crate::observe::{
     alert, cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status,
@@ -120,6 +120,7 @@ pub(super) const OTHERS: &[&str] = &[
     "pool",
     "rebalance",
     "source",
+    "topic",
     "version",
     "whoami",
 ];
@@ -152,6 +153,8 @@ enum Command {
     Deploy(deploy::DeployArgs),
     /// Run what a Git repository describes: put, diff, sync, roll back
     Source(source::SourceArgs),
+    /// Send messages between projects: create, grant, publish, consume
+    Topic(topic::TopicArgs),
     /// Return a job to an earlier version
     Rollback(rollback::RollbackArgs),
     /// Recommend reservations from past use, and forecast capacity
@@ -357,6 +360,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Scale(args) => scale::run(args, &context).await,
         Command::Deploy(args) => deploy::run(args, &context).await,
         Command::Source(args) => source::run(args, &context).await,
+        Command::Topic(args) => topic::run(args, &context).await,
         Command::Rollback(args) => rollback::rollback(args, &context).await,
         Command::Restart(args) => rollback::restart(args, &context).await,
         Command::Runs(args) => runs::run(args, &context).await,

@@ -51,6 +51,7 @@ pub const PAGES: &[Page] = pages![
     "deployments"
     "sources"
     "source-files"
+    "topics"
     "previews"
     "images"
     "workflows"

@@ -55,6 +55,7 @@ pub mod server;
 pub mod snapshot;
 pub mod source;
 pub mod time;
+pub mod topic;
 pub mod usage;
 pub mod variable;
 pub mod volume;

@@ -64,6 +64,7 @@ mod server;
 mod settings;
 mod sources;
 mod survival;
+mod topics;
 mod traces;
 mod traffic;
 mod trouble;

@@ -27,7 +27,8 @@ fn describe(networks: &[NetworkRow], nodes: &[TunnelRow]) -> String {
     section(of_networks, "orch network ls") + &section(of_nodes, "orch network status")
 }
 
-fn section(mut lines: impl Iterator<Item = String>, command: &str) -> String {
+/// The first warnings, and the command that shows all.
+pub(crate) fn section(mut lines: impl Iterator<Item = String>, command: &str) -> String {
     let mut text = String::new();
     for line in lines.by_ref().take(WARNINGS_SHOWN) {
         text.push_str(&format!("\nwarning: {}", printable(&line)));

@@ -12,4 +12,5 @@ pub(crate) mod runs;
 pub(crate) mod scale;
 pub(crate) mod source;
 pub(crate) mod stop;
+pub(crate) mod topic;
 pub(crate) mod verdict;

@@ -94,6 +94,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
             + &crate::cluster::certificate::warnings(context).await
             + &notifications::warnings(context).await
             + &crate::cluster::pool::warnings(context).await
+            + &crate::jobs::topic::warnings(context, args.project.name()).await
             + &crate::cluster::network_warnings::warnings(context, args.project.name()).await
             + &controller_errors(context).await;
         if !text.is_empty() {

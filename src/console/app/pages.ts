@@ -127,6 +127,14 @@ const MENU = {
       view: lazy(() => import('./pages/Volumes.svelte')),
     },
     {
+      title: 'Topics',
+      icon: 'topics',
+      path: '/ui/topics',
+      needs: ['read:topic'],
+      scoped: true,
+      view: lazy(() => import('./pages/Topics.svelte')),
+    },
+    {
       title: 'ZooKeeper',
       icon: 'tree',
       path: '/ui/zookeeper',

@@ -114,6 +114,7 @@ async function every_page(page) {
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),
   );
+  pages.push('/ui/topics');
   pages.push('/ui/run', ...jobs.map((tab) => `/ui/jobs/default/web${tab}`));
   for (const path of pages) {
     await page.goto(path);
@@ -347,6 +348,13 @@ async function networks(page) {
   await accessible(page);
 }
 
+async function topics(page) {
+  await page.goto('/ui/topics');
+  await page.getByRole('heading', { name: 'default/orders' }).waitFor();
+  await page.getByRole('row', { name: /^default\/invoices 1 / }).waitFor();
+  await accessible(page);
+}
+
 /** Transactions are verified while somebody looks. */
 async function migration(page) {
   await page.goto('/');
@@ -568,6 +576,7 @@ export const scenarios = {
   drain,
   proxies,
   networks,
+  topics,
   migration,
   login,
   issuer,

@@ -152,6 +152,14 @@ pub const SOCKET_WAITING_BYTES_MAX: usize = 8 << 20;
 pub const API_STREAMS_MAX: usize = 1024;
 /// Open streams of one caller, at a server with tokens.
 pub const API_CALLER_STREAMS_MAX: usize = 512;
+/// Messages, or answers to deliveries, in one REST request.
+pub const API_MESSAGES_MAX: usize = 1000;
+/// Bytes of the messages in one REST response.
+pub const API_MESSAGES_BYTES_MAX: u64 = 512 << 10;
+/// The time that a REST request waits for a message.
+pub const API_MESSAGE_WAIT_MS_MAX: u64 = 60_000;
+/// Requests in flight on a topic's WebSocket; further ones wait.
+pub const API_SOCKET_REQUESTS_MAX: usize = 16;
 /// Milliseconds without data after which a stream sends a keep-alive. Internal.
 pub const STREAM_KEEP_ALIVE_MS: u64 = 15_000;
 /// Milliseconds for which an endpoint stream collects changes before it sends a new list. Internal.

@@ -81,6 +81,10 @@ fn proxies_routes_certificates_and_networks_are_shown() {
     cluster.run(&crate::proxy::web(1, 2, expose));
     drive(&cluster, "proxies", &[]);
     drive(&cluster, "networks", &[]);
+    cluster.orch(&["topic", "create", "orders"]).ok();
+    cluster.orch(&["topic", "publish", "orders", "hi"]).ok();
+    cluster.orch(&["topic", "consume", "orders", "--as", "invoices", "--count", "0"]).ok();
+    drive(&cluster, "topics", &[]);
 }
 
 #[test]

@@ -18,12 +18,19 @@ const WITHOUT: &[&str] = &[
     "POST /v1/plan",
     "POST /v1/policy-tests",
     "POST /v1/rule-tests",
+    // They need a query; see `topics`.
+    "PUT /v1/topics/{name}/subscription",
+    "POST /v1/topics/{name}/redrive",
     // The body is only the contents of what path and query name.
     "POST /v1/zk/imports/{name}/rows",
     "POST /v1/zk/imports/{name}/transactions",
     "PUT /v1/allocations/{id}/files",
     "PUT /v1/volumes/{name}/archive",
     "PUT /v1/zk/node",
+    // Messages have no rows.
+    "POST /v1/topics/{name}/messages",
+    "POST /v1/topics/{name}/pull",
+    "POST /v1/topics/{name}/settle",
     // They need a provider, containers, a hook's secret, or a program.
     "POST /v1/hooks/{name}",
     "POST /v1/source-hooks/{name}",
@@ -70,6 +77,10 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("POST /v1/sources/{name}/suspend", "git", json!({ "for": "2h" }), "for=2h"),
         ("POST /v1/sources/{name}/sync", "git", json!({ "prune": true }), "prune=true"),
         ("POST /v1/sources/{name}/rollback", "git", json!({ "to": "abcd" }), "to=abcd"),
+        ("PUT /v1/topics/{name}", "orders", json!({}), "orders"),
+        ("PATCH /v1/topics/{name}", "orders", json!({ "keep": "1h" }), "orders"),
+        ("POST /v1/topics/{name}/grant", "orders", json!({ "project": "shop", "can": ["publish"] }), "publish"),
+        ("POST /v1/topics/{name}/revoke", "orders", json!({ "project": "shop", "can": ["publish"] }), "publish"),
         ("POST /v1/silences", "", json!({ "alert": "JobDown", "duration": "2h" }), "alert=JobDown duration=2h"),
         ("PUT /v1/variables/{path}", "a/b?job=web", json!("hush-2"), "job=web project=default variable=a/b"),
         ("POST /v1/jobs", "", json!("job: web\nreplicas: 1\ncommand: sleep 9\nlabels: { marathon.id: /web }\n"), "job=web project=default"),

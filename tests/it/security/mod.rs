@@ -20,6 +20,7 @@ mod routes;
 mod secrets;
 mod teams;
 mod tokens;
+mod topics;
 mod web;
 
 use serde_json::Value;

@@ -1,0 +1,128 @@
+//! The list of topics and the status of one, without any message.
+
+use axum::extract::State;
+
+use super::TopicAccess;
+use crate::context::{Context, Indexed, blocking};
+use crate::error::Problem;
+use crate::extract::{Params, PathParam};
+use crate::guard::{Caller, ProjectScope};
+use crate::model::access::Verb;
+use crate::model::name::ProjectName;
+use crate::model::time::Timestamp;
+use crate::model::topic::{OnFull, TopicId};
+use crate::page;
+use crate::permissions::{Route, route};
+use crate::state::topics::Topic;
+use crate::view::Page;
+use crate::view::query::{ListJobs, ProjectRead};
+use crate::view::topic::{SubscriptionRow, TopicRow};
+
+pub(crate) const ROUTES: &[Route] =
+    &[route!(list_topics, Read, Topic, List), route!(read_topic, Read, Topic, Body)];
+
+/// From here on, a topic that rejects when it is full has a warning.
+const NEARLY_FULL_PERCENT: u64 = 90;
+
+fn topic_row(topic: &Topic, scope: &ProjectScope, now: Timestamp) -> TopicRow {
+    let is_shown =
+        |project: &ProjectName| scope.includes(&topic.id.project) || scope.includes(project);
+    let (spec, mut warnings, mut subscriptions) = (&topic.spec, Vec::new(), Vec::new());
+    let by_count = spec.max_messages.map_or(0, |max| topic.count() * 100 / max.max(1));
+    let percent = by_count.max(topic.bytes() * 100 / spec.size.max(1));
+    if spec.on_full == OnFull::Reject && percent >= NEARLY_FULL_PERCENT {
+        warnings.push(format!("{percent}% full; messages that don't fit are refused"));
+    }
+    for one in topic.subscriptions().filter(|one| is_shown(&one.id.project)) {
+        if one.dead() > 0 {
+            let plural = if one.dead() == 1 { "" } else { "s" };
+            warnings.push(format!(
+                "subscription {} has {} dead letter{plural}",
+                one.id,
+                one.dead()
+            ));
+        }
+        subscriptions.push(SubscriptionRow {
+            project: one.id.project.to_string(),
+            name: one.id.name.to_string(),
+            filters: one.spec.filters.clone(),
+            ack_wait: one.spec.ack_wait.to_string(),
+            max_deliver: one.spec.max_deliver,
+            backlog: one.backlog(),
+            in_flight: one.in_flight(),
+            delayed: one.delayed(),
+            acked: one.acked,
+            dead: one.dead(),
+            oldest_seconds: topic.oldest_age(one, now).0 / 1000,
+        });
+    }
+    let grants = topic.grants.iter().filter(|(to, _)| is_shown(to));
+    TopicRow {
+        project: topic.id.project.to_string(),
+        name: topic.id.name.to_string(),
+        subjects: spec.subjects.clone(),
+        messages: topic.count(),
+        bytes: topic.bytes(),
+        size: spec.size,
+        keep: spec.keep.map(|keep| keep.to_string()),
+        on_full: spec.on_full.to_string(),
+        retention: spec.retention.to_string(),
+        last_seq: topic.last_seq,
+        dropped: topic.dropped,
+        grants: grants
+            .map(|(to, can)| (to.to_string(), can.iter().map(ToString::to_string).collect()))
+            .collect(),
+        subscriptions,
+        warnings,
+    }
+}
+
+/// Own and granted topics, by project and name.
+#[utoipa::path(
+    get, path = "/v1/topics", tag = "topics", params(ListJobs),
+    responses((status = 200, body = Page<TopicRow>)),
+)]
+pub(super) async fn list_topics(
+    State(context): State<Context>,
+    Params(query): Params<ListJobs>,
+    listed: ProjectScope,
+) -> Result<Indexed<Page<TopicRow>>, Problem> {
+    let request = page::parse_request::<TopicId>(query.limit, query.cursor.as_deref())?;
+    let view = context.view(query.consistency).await?;
+    listed.check_exists(&view.state)?;
+    let now = context.consensus.state_time();
+    blocking(&context, move || {
+        let rows = view
+            .state
+            .topics()
+            .all()
+            .filter(|one| Some(&one.id) > request.after.as_ref())
+            .filter(|one| {
+                listed.includes(&one.id.project) || one.grants.keys().any(|to| listed.includes(to))
+            })
+            .map(|one| (&one.id, topic_row(one, &listed, now)));
+        Indexed(view.applied_index, page::page(request.limit, rows))
+    })
+    .await
+}
+
+/// A topic with its grants and subscriptions.
+#[utoipa::path(
+    get, path = "/v1/topics/{name}", tag = "topics",
+    params(("name" = String, Path, description = "`NAME` or `NAME@PROJECT`"), ProjectRead),
+    responses((status = 200, body = TopicRow)),
+)]
+pub(super) async fn read_topic(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam<String>,
+    Params(query): Params<ProjectRead>,
+) -> Result<Indexed<TopicRow>, Problem> {
+    let TopicAccess { topic, by } =
+        TopicAccess::new(&caller, Verb::Read, &name, query.project.as_deref())?;
+    let view = context.view(query.consistency).await?;
+    let found = view.state.topics().get(&topic).filter(|found| found.is_visible_to(&by));
+    let found = found.ok_or_else(|| Problem::not_found("topic", &topic))?;
+    let row = topic_row(found, &ProjectScope::Only([by].into()), context.consensus.state_time());
+    Ok(Indexed(view.applied_index, row))
+}

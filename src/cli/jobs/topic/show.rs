@@ -1,0 +1,76 @@
+//! `orch topic ls` and `status`, and the warnings about topics in `orch status`.
+
+use reqwest::Method;
+
+use super::TopicRef;
+use crate::client::ApiCall;
+use crate::cluster::network_warnings::section;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::model::time::Millis;
+use crate::output::format::{bytes, or_dash, share};
+use crate::output::{self, Cell};
+use crate::view::query::ProjectRead;
+use crate::view::topic::TopicRow;
+
+async fn topics(context: &Context, project: Option<String>) -> Result<Vec<TopicRow>, Failure> {
+    let query = ProjectRead { project, consistency: context.consistency };
+    context.client.list(ApiCall::get(["topics"]).query(&query)).await
+}
+
+/// Empty without topics. Older servers lack the route, and some callers the permission.
+pub(crate) async fn warnings(context: &Context, project: Option<String>) -> String {
+    let rows = topics(context, project).await.unwrap_or_default();
+    let lines = rows.iter().flat_map(|row| {
+        row.warnings.iter().map(move |what| format!("topic {}/{}: {what}", row.project, row.name))
+    });
+    section(lines, "orch topic ls")
+}
+
+pub(super) async fn list(context: &Context, project: Option<String>) -> Result<(), Failure> {
+    let rows = topics(context, project).await?;
+    let headers = ["TOPIC", "MESSAGES", "SIZE", "SUBSCRIPTIONS", "BACKLOG", "DEAD"];
+    context.output.rows(&rows, &headers, "no topics; add one: orch topic create NAME", |row| {
+        vec![
+            format!("{}/{}", row.project, row.name).into(),
+            Cell::number(row.messages),
+            share(bytes(row.bytes), bytes(row.size)).into(),
+            Cell::number(row.subscriptions.len()),
+            Cell::number(row.subscriptions.iter().map(|one| one.backlog).sum::<u64>()),
+            Cell::number(row.subscriptions.iter().map(|one| one.dead).sum::<u64>()),
+        ]
+    })
+}
+
+pub(super) async fn status(context: &Context, target: &TopicRef) -> Result<(), Failure> {
+    let query = ProjectRead { project: target.project.name(), consistency: context.consistency };
+    let row: TopicRow =
+        context.client.json(target.request(Method::GET, None, None).query(&query)).await?;
+    let grants: Vec<_> =
+        row.grants.iter().map(|(to, can)| format!("{to} ({})", can.join(", "))).collect();
+    let mut lines = vec![
+        format!("Topic      {}/{}", row.project, row.name),
+        format!("Subjects   {}", row.subjects.join(", ")),
+        format!("Messages   {} stored, {} dropped unacknowledged", row.messages, row.dropped),
+        format!("Size       {} of {}, then {}", bytes(row.bytes), bytes(row.size), row.on_full),
+        format!("Keep       {}", row.keep.as_deref().unwrap_or("forever")),
+        format!("Retention  {}", row.retention),
+        format!("Grants     {}", or_dash(grants.join(", "))),
+    ];
+    if !row.subscriptions.is_empty() {
+        let headers =
+            ["SUBSCRIPTION", "BACKLOG", "IN FLIGHT", "DELAYED", "ACKED", "DEAD", "OLDEST"];
+        let rows = row.subscriptions.iter().map(|one| {
+            let mut cells = vec![Cell::from(format!("{}/{}", one.project, one.name))];
+            cells.extend(
+                [one.backlog, one.in_flight, one.delayed, one.acked, one.dead].map(Cell::number),
+            );
+            cells.push(Millis::from_secs(one.oldest_seconds).to_string().into());
+            cells
+        });
+        lines.extend([String::new(), context.output.table(&headers, rows)]);
+    }
+    context.output.value(&row, || lines.join("\n"))?;
+    row.warnings.iter().for_each(|warning| output::warn(warning));
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! Topics on three servers: the command line, the WebSocket, limits and floods.
+
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::{self, Message};
+
+use crate::support::zookeeper_client::Client;
+use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_until};
+
+fn orch(cluster: &Cluster, line: &str) -> Output {
+    cluster.orch(&line.split(' ').collect::<Vec<_>>())
+}
+
+#[test]
+fn messages_pass_through_any_server_and_hold_up_nothing() {
+    let mut cluster = Cluster::start(2);
+    let zookeeper = LoopbackAddress::next().port(2181);
+    cluster.server("s3", &["--zk-addr", &zookeeper.to_string()]);
+    cluster.wait_for_voters(3);
+    cluster.agent("n1", &["--runtime", "process"]);
+    consume_acknowledges_only_its_output(&cluster);
+    a_full_topic_refuses(&cluster);
+    a_socket_publishes_and_consumes(&cluster);
+    a_flood_holds_up_nothing(&cluster, zookeeper);
+}
+
+fn consume_acknowledges_only_its_output(cluster: &Cluster) {
+    for line in ["create a", "publish a one", "publish a two"] {
+        orch(cluster, &format!("topic {line}")).ok();
+    }
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let address = format!("http://{}", cluster.api_address("s2"));
+    let arguments = ["topic", "consume", "a", "--as", "c", "--count", "2"];
+    command(&[("ORCH_ADDR", &address)], &arguments).stdout(writer).output().unwrap();
+    assert_eq!(
+        orch(cluster, "topic status a -o json").ok().json()["subscriptions"][0]["backlog"],
+        2
+    );
+    assert_eq!(orch(cluster, "topic consume a --as c --count 1").ok().stdout, "one\n");
+    let rest = orch(cluster, "topic consume a --as c --wait 0s -o json").ok().json();
+    assert_eq!((&rest["body"], &rest["deliveries"]), (&json!("two"), &json!(1)));
+    assert_eq!(orch(cluster, "topic tail a -n 1 -o json").ok().json()["body"], "two");
+}
+
+fn a_full_topic_refuses(cluster: &Cluster) {
+    orch(cluster, "topic create small --size 1Ki").ok();
+    let publish = || orch(cluster, &format!("topic publish small {}", "x".repeat(500)));
+    publish().ok();
+    assert_ne!(publish().says(&["full"]).code, 0);
+    orch(cluster, "topic purge small --yes").ok();
+    publish().ok();
+    orch(cluster, "topic set small --on-full drop-oldest").ok();
+    publish().ok();
+    assert_eq!(orch(cluster, "topic status small -o json").ok().json()["messages"], 1);
+}
+
+fn a_socket_publishes_and_consumes(cluster: &Cluster) {
+    let address = cluster.api_address("s3");
+    let url = format!("ws://{address}/v1/topics/a/socket?subscription=c");
+    let (mut socket, _) = tungstenite::client(url, TcpStream::connect(address).unwrap()).unwrap();
+    let mut exchange = |requests: &[Value]| {
+        for request in requests {
+            socket.send(Message::text(request.to_string())).unwrap();
+        }
+        let mut replies = Vec::<Value>::new();
+        while replies.len() < requests.len() {
+            if let Message::Text(text) = socket.read().unwrap() {
+                replies.push(serde_json::from_str(&text).unwrap());
+            }
+        }
+        replies.into_iter().min_by_key(|reply| reply["id"].as_u64()).unwrap()
+    };
+    assert_eq!(exchange(&[json!({ "pul": {} })])["error"]["code"], "invalid");
+    let pulled = exchange(&[
+        json!({ "id": 1, "pull": { "wait": "30s" } }),
+        json!({ "id": 2, "publish": { "messages": [{ "body_base64": "/wA=" }] } }),
+    ]);
+    let row = &pulled["result"]["items"][0];
+    assert_eq!(row["body_base64"], "/wA=", "{pulled}");
+    let answers =
+        ["extend", "ack"].map(|action| json!({ "receipt": row["receipt"], "action": action }));
+    assert_eq!(exchange(&[json!({ "settle": { "answers": answers } })])["result"]["count"], 2);
+    orch(cluster, "topic rm a --as c --yes").ok();
+    assert_eq!(exchange(&[json!({ "pull": {} })])["error"]["code"], "not_found");
+    assert!((0..4).any(|_| matches!(socket.read(), Err(_) | Ok(Message::Close(_)))));
+}
+
+/// The flood lasts until the other work is done, and its subscription never consumes.
+fn a_flood_holds_up_nothing(cluster: &Cluster, zookeeper: SocketAddr) {
+    orch(cluster, "project create noisy").ok();
+    orch(cluster, "topic create noisy/flood --size 1Mi --on-full drop-oldest").ok();
+    orch(cluster, "topic consume noisy/flood --as slow --count 0").ok();
+    let batch = &json!({ "messages": vec![json!({ "body": "x".repeat(256) }); 500] });
+    std::thread::scope(|scope| {
+        // Also dropped by a panic.
+        let running = std::sync::Arc::new(());
+        for server in ["s1", "s2", "s3"] {
+            let (http, running) = (cluster.http(server), std::sync::Arc::downgrade(&running));
+            scope.spawn(move || {
+                while running.strong_count() > 0 {
+                    http.json("POST", "/v1/topics/flood@noisy/messages", batch).ok();
+                }
+            });
+        }
+        wait_until("the topic to overflow", LONG, || {
+            let row = cluster.http("s1").get("/v1/topics/flood@noisy").ok().value();
+            assert!(row["bytes"].as_u64().unwrap() <= 1 << 20, "{row}");
+            if row["dropped"] == 0 { Err(row.to_string()) } else { Ok(()) }
+        });
+        cluster.run("job: beside\ncommand: [sleep, '0']\n").ok();
+        let mut client = Client::connect(zookeeper, 10_000).unwrap();
+        assert_eq!(client.create("/beside", b"", 0), "/beside");
+        orch(cluster, "topic publish a quiet").ok();
+        orch(cluster, "topic consume a --as d --start 4 --count 1").ok().says(&["quiet"]);
+    });
+}
