@@ -26,6 +26,7 @@ mod router;
 mod subject;
 
 pub use self::endpoint::NatsEndpoint;
+pub use self::jetstream::parse_jetstream;
 pub use self::peers::PeerService;
 pub use self::protocol::{ConnectOptions, Message, Operation, Parser};
 

@@ -198,6 +198,7 @@ impl ApplyContext<'_> {
         if self.work.is_exceeded() {
             self.defer(FollowUp::Topic(id.clone()));
         }
+        self.wake_topic_triggers(id);
     }
 
     fn copy_of_topic(&self, id: &TopicId) -> Result<Topic, TopicError> {

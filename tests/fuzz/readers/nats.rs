@@ -5,6 +5,7 @@ use orch::nats::{Operation, Parser};
 /// The operations and the error don't depend on how the input is split.
 pub fn feed(data: &[u8]) {
     assert_eq!(parse(data, usize::MAX), parse(data, 3));
+    orch::nats::parse_jetstream(data);
 }
 
 fn parse(data: &[u8], chunk: usize) -> (Vec<Operation>, Option<&'static str>) {
