@@ -236,6 +236,7 @@ pub(super) async fn record(
     let reads =
         [Method::GET, Method::HEAD].contains(request.method()) || route.starts_with("/prometheus/");
     let is_login = request.method() == Method::POST && route.starts_with("/v1/login");
+    let is_traffic = !reads && requirements().is_traffic(route);
     let mut asked = PendingAudit {
         log: Some(log),
         who,
@@ -244,8 +245,7 @@ pub(super) async fn record(
         uri: request.uri().clone(),
         progress: AuditProgress::default(),
         // Anybody can send these two, and could fill the log with them.
-        is_recorded: (!reads && !is_login && !requirements().is_traffic(route))
-            || requirements().is_audited(route),
+        is_recorded: !is_traffic && (!(reads || is_login) || requirements().is_audited(route)),
     };
     let response = PROGRESS.scope(asked.progress.clone(), next.run(request)).await;
     let has_logged_in = asked.progress.lock().who.is_some();

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::audit::details;
 use super::context::Context;
 use super::error::Problem;
-use super::guard::{Caller, identify_secret, unauthenticated};
+use super::guard::{Caller, ProjectScope, identify_secret, unauthenticated};
 use super::revocation::TrackedConnection;
 use crate::AuditLog;
 use crate::consensus::CommittedReply;
@@ -19,7 +19,7 @@ use crate::model::access::{ApiToken, Permission};
 use crate::model::issuer::TokenHolder;
 use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
-use crate::state::Command;
+use crate::state::{Command, State};
 use crate::view::audit::AuditRow;
 
 /// The caller of a connection, with the roles that it had when it connected.
@@ -61,7 +61,10 @@ impl Login {
             time_set_back,
             refusals: AtomicUsize::new(0),
         };
-        let admitted = login.admit(project, any_of);
+        let admitted = match login.admit(project, any_of) {
+            Ok(project) => find_project(context, &project).await.map(|()| project),
+            refused => refused,
+        };
         if let Some(log) = &context.audit {
             let mut row = login.row(log, "CONNECT", admitted.as_ref().err());
             if let Ok(project) = &admitted {
@@ -107,13 +110,13 @@ impl Login {
         self.caller.name()
     }
 
-    /// False once the token is revoked, has expired, or has lost a role.
-    pub fn is_valid(&self) -> bool {
+    /// False once the token is revoked, has expired or has lost a role, or the project is deleted.
+    pub fn is_valid(&self, project: &ProjectName) -> bool {
         let consensus = &self.context.consensus;
         let state = consensus.views().borrow().state.clone();
         let was_set_back = state.time_set().back != self.time_set_back;
         let now = if was_set_back { Timestamp(u64::MAX) } else { consensus.state_time() };
-        self.tracked.is_valid(&state, now)
+        self.tracked.is_valid(&state, now) && check_project(&state, project).is_ok()
     }
 
     /// Whether the caller has a permission for one name, or else for all.
@@ -144,6 +147,15 @@ impl Login {
             log.enqueue(self.row(log, what, Some(&problem)));
         }
         problem.detail
+    }
+
+    /// Audits an authorized read.
+    pub async fn record_read(&self, what: &str, project: &ProjectName) {
+        if let Some(log) = &self.context.audit {
+            let mut row = self.row(log, what, None);
+            row.details.insert("project".to_owned(), project.as_str().into());
+            log.record(row).await;
+        }
     }
 
     /// Proposes an authorized command and audits it, even if the connection ends meanwhile.
@@ -177,6 +189,18 @@ impl Login {
         };
         with_outcome(row, problem)
     }
+}
+
+fn check_project(state: &State, project: &ProjectName) -> Result<(), Problem> {
+    ProjectScope::Only([project.clone()].into()).check_exists(state)
+}
+
+/// Needs a leader only for a project that this server does not know.
+async fn find_project(context: &Context, project: &ProjectName) -> Result<(), Problem> {
+    if check_project(&context.topics.state(), project).is_ok() {
+        return Ok(());
+    }
+    check_project(&context.newest().await?.state, project)
 }
 
 fn with_outcome(row: AuditRow, problem: Option<&Problem>) -> AuditRow {

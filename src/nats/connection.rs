@@ -186,8 +186,8 @@ impl ClientSession {
                 project: client.project.to_string(),
                 // Otherwise two projects could answer each other for good, without a grant.
                 reply: message.reply.clone().filter(|_| !is_reply).unwrap_or_default(),
-                headers: message.headers,
-                body: message.body,
+                headers: message.headers.clone(),
+                body: message.body.clone(),
                 ..NatsMessage::default()
             };
             let skip = (self.options.echo == Some(false)).then_some(client.output.id);
@@ -196,6 +196,9 @@ impl ClientSession {
             if outcome.is_congested {
                 *congested_bytes +=
                     size_of::<NatsMessage>() + routed.headers.len() + routed.body.len();
+            }
+            if !has_receiver && !routed.reply.is_empty() {
+                has_receiver = jetstream.publish_after_catch_up(&message).await;
             }
         }
         let wants_status = self.options.no_responders && self.options.headers;
@@ -225,7 +228,7 @@ impl ClientSession {
         let mut announced: Vec<String> = Vec::new();
         loop {
             sleep(CHECK_INTERVAL).await;
-            if !login.is_valid() {
+            if !login.is_valid(&self.client.project) {
                 // Clients reconnect after this error, with a new token if they have one.
                 return "User Authentication Expired";
             }

@@ -22,6 +22,8 @@ fn messages_pass_through_any_server_and_hold_up_nothing() {
     consume_acknowledges_only_its_output(&cluster);
     a_full_topic_refuses(&cluster);
     a_socket_publishes_and_consumes(&cluster);
+    a_large_purge_answers_when_it_is_done(&cluster);
+    messages_start_runs_and_scale_a_service(&cluster);
     a_flood_holds_up_nothing(&cluster, zookeeper);
 }
 
@@ -85,6 +87,46 @@ fn a_socket_publishes_and_consumes(cluster: &Cluster) {
     orch(cluster, "topic rm a --as c --yes").ok();
     assert_eq!(exchange(&[json!({ "pull": {} })])["error"]["code"], "not_found");
     assert!((0..4).any(|_| matches!(socket.read(), Err(_) | Ok(Message::Close(_)))));
+}
+
+fn a_large_purge_answers_when_it_is_done(cluster: &Cluster) {
+    orch(cluster, "topic create large").ok();
+    let http = cluster.http("s2");
+    let batch = json!({ "messages": vec![json!({ "body": "" }); 500] });
+    for _ in 0..30 {
+        http.json("POST", "/v1/topics/large/messages", &batch).ok();
+    }
+    http.json("POST", "/v1/topics/large/purge", &json!({})).ok();
+    assert_eq!(http.get("/v1/topics/large").ok().value()["messages"], 0);
+}
+
+fn messages_start_runs_and_scale_a_service(cluster: &Cluster) {
+    for line in ["create orders", "create invoices", "consume invoices --as mail --count 0"] {
+        orch(cluster, &format!("topic {line}")).ok();
+    }
+    let workflow = |kind: &str| {
+        "job: invoice\ninputs: { order: KIND }\n\
+         trigger: { topic: orders, inputs: { order: '${{ trigger.body.id }}' } }\n\
+         steps:\n  announce:\n    publish: { topic: invoices, body: 'for ${{ inputs.order }}' }\n"
+            .replace("KIND", kind)
+    };
+    cluster.submit(&workflow("number"));
+    cluster.submit(
+        "job: mailer\ncommand: [sleep, '600']\nstop_grace: 1s\n\
+         autoscale: { min: 0, max: 3, backlog: { topic: invoices, per_replica: 1 } }\n",
+    );
+    orch(cluster, r#"topic publish orders {"id":7}"#).ok();
+    orch(cluster, r#"topic publish orders {"id":"eight"}"#).ok();
+    orch(cluster, "topic tail orders --dead job.invoice").ok().says(&["eight"]);
+    cluster.submit(&workflow("string"));
+    orch(cluster, "topic redrive orders --as job.invoice").ok().says(&["1 dead letter"]);
+    wait_until("a replica for each invoice", LONG, || {
+        let job = cluster.http("s1").get("/v1/jobs/mailer").ok().value();
+        if job["desired"] == 2 { Ok(()) } else { Err(job.to_string()) }
+    });
+    let invoices = orch(cluster, "topic consume invoices --as mail --wait 0s").ok().stdout;
+    assert_eq!(invoices, "for 7\nfor eight\n");
+    orch(cluster, "stop mailer").ok();
 }
 
 /// The flood lasts until the other work is done, and its subscription never consumes.

@@ -26,7 +26,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(publish_messages, Publish, Topic, Body).traffic(),
     route!(pull_messages, Subscribe, Topic, Body).traffic(),
     route!(settle_messages, Subscribe, Topic, Body).traffic(),
-    route!(read_messages, Subscribe, Topic, Body),
+    route!(read_messages, Subscribe, Topic, Body).audited(),
     route!(read_dead_letters, Subscribe, Topic, Body).audited(),
 ];
 

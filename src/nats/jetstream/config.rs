@@ -17,6 +17,7 @@ type Metadata = BTreeMap<String, String>;
 const RESERVED: &str = "_nats.";
 const DESCRIPTION: &str = "_nats.description";
 const UNLIMITED: &str = "_nats.unlimited";
+const NO_ACK: &str = "_nats.no_ack";
 const EPHEMERAL: &str = "_nats.ephemeral";
 const WAITING: &str = "_nats.max_waiting";
 /// `last` or a time: a start that becomes a sequence number when the consumer is created.
@@ -65,6 +66,9 @@ pub(super) fn read_stream(name: &str, mut fields: Fields) -> ApiResult<TopicSpec
     if size.is_none() {
         spec.metadata.insert(UNLIMITED.into(), String::new());
     }
+    if fields.take::<bool>("no_ack")? == Some(true) {
+        spec.metadata.insert(NO_ACK.into(), String::new());
+    }
     spec.max_messages = fields.take("max_msgs")?;
     spec.max_message_bytes = fields.take("max_msg_size")?;
     if fields.choice("discard", &["old", "new"])? == "old" {
@@ -85,6 +89,11 @@ pub(super) fn read_stream(name: &str, mut fields: Fields) -> ApiResult<TopicSpec
     Ok(spec)
 }
 
+/// Whether a stream leaves the reply subjects of its messages to their subscribers.
+pub(super) fn no_ack(spec: &TopicSpec) -> bool {
+    spec.metadata.contains_key(NO_ACK)
+}
+
 pub(super) fn write_stream(name: &str, prefix: &str, spec: &TopicSpec, servers: usize) -> Value {
     let is_limited = spec.size < CLUSTER_TOPIC_BYTES_MAX || !spec.metadata.contains_key(UNLIMITED);
     let config = json!({
@@ -99,6 +108,7 @@ pub(super) fn write_stream(name: &str, prefix: &str, spec: &TopicSpec, servers: 
         "max_consumers": -1,
         "max_msgs_per_subject": -1,
         "duplicate_window": to_nanos(spec.duplicate_window),
+        "no_ack": no_ack(spec).then_some(true),
         "storage": "file",
         "num_replicas": servers,
     });

@@ -277,6 +277,7 @@ impl ApiCall<'_> {
         };
         fields.finish()?;
         let stored = seq.and_then(|seq| topic.message(seq)).ok_or_else(no_message)?;
+        self.client.login.record_read(self.what, &self.client.project).await;
         let mut message = json!({
             "subject": format!("{prefix}{}", stored.content.subject),
             "seq": stored.seq,

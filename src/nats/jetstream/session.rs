@@ -4,15 +4,18 @@
 //! results in order and runs API requests in between, so a request sees what was sent before it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
 
 use super::error::{ApiError, ApiResult};
 use super::pull::Pulls;
-use super::{requests, wire};
+use super::{config, requests, wire};
 use crate::client::Client;
+use crate::consensus::Consistency;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::topic::{PublishAck, SubscriptionId, TopicId};
 use crate::protocol::Message;
@@ -22,12 +25,17 @@ use crate::server::topics::Pending;
 const OPERATIONS_IN_FLIGHT: usize = 4096;
 /// API requests among them.
 const REQUESTS_IN_FLIGHT: usize = 8;
+/// How long a request without a receiver waits for the newest topics.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// After a failure, no request waits for this long: core messages need no leader.
+const CATCH_UP_PAUSE: Duration = Duration::from_secs(10);
 
 pub(crate) struct JetStream {
     client: Arc<Client>,
     answers: Option<mpsc::Sender<BoxFuture<'static, ()>>>,
     requests: Arc<Semaphore>,
     pulls: Pulls,
+    next_catch_up: Instant,
 }
 
 /// A role's rule for some names covers only the project's own topics.
@@ -68,7 +76,13 @@ fn send_answer(client: &Client, inbox: Option<String>, answer: ApiResult<String>
 impl JetStream {
     pub(crate) fn new(client: Arc<Client>) -> Self {
         let requests = Arc::new(Semaphore::new(REQUESTS_IN_FLIGHT));
-        Self { client, answers: None, requests, pulls: Pulls::default() }
+        Self {
+            client,
+            answers: None,
+            requests,
+            pulls: Pulls::default(),
+            next_catch_up: Instant::now(),
+        }
     }
 
     /// Handles a published message, and returns whether it was for JetStream.
@@ -100,7 +114,10 @@ impl JetStream {
             }))
             .await;
         } else {
-            let Some((topic, subject)) = topic_of(&client, &message.subject) else { return false };
+            let Some((topic, subject, no_ack)) = topic_of(&client, &message.subject) else {
+                return false;
+            };
+            let inbox = inbox.filter(|_| !no_ack);
             let stream = wire::stream_name(&client.project, &topic);
             let queued = store(&client, &topic, &stream, subject, message).await;
             self.enqueue(Box::pin(async move {
@@ -110,6 +127,18 @@ impl JetStream {
             .await;
         }
         true
+    }
+
+    /// Like [`Self::publish`], for a stream that may just have been created through another server.
+    pub(crate) async fn publish_after_catch_up(&mut self, message: &Message) -> bool {
+        if Instant::now() < self.next_catch_up {
+            return false;
+        }
+        let read = self.client.context.consensus.read(Consistency::Linearizable);
+        if !matches!(timeout(CATCH_UP_TIMEOUT, read).await, Ok(Ok(_))) {
+            self.next_catch_up = Instant::now() + CATCH_UP_PAUSE;
+        }
+        self.publish(message).await
     }
 
     async fn enqueue(&mut self, answer: BoxFuture<'static, ()>) {
@@ -128,14 +157,17 @@ impl JetStream {
     }
 }
 
-fn topic_of<'a>(client: &Client, subject: &'a str) -> Option<(TopicId, &'a str)> {
+/// The topic of a subject, the subject in its project, and the stream's `no_ack`.
+fn topic_of<'a>(client: &Client, subject: &'a str) -> Option<(TopicId, &'a str, bool)> {
     let (owner, subject) = wire::split_subject(&client.project, subject)?;
     if subject.starts_with('$') || subject.starts_with("_INBOX.") {
         return None;
     }
     let state = client.context.topics.state();
     let topic = state.topics().by_subject(&owner, subject)?;
-    topic.is_visible_to(&client.project).then(|| (topic.id.clone(), subject))
+    topic
+        .is_visible_to(&client.project)
+        .then(|| (topic.id.clone(), subject, config::no_ack(&topic.spec)))
 }
 
 async fn store(

@@ -96,6 +96,8 @@ fn core_messages_reach_only_those_that_may_have_them() {
     refusals(&cluster, &billing);
     routing(&cluster, &shop, &billing);
     grants(&cluster, &shop, &billing);
+    new_streams(&cluster, &shop, &billing);
+    missing_project(&cluster);
     slow_consumer(&cluster, &shop);
     job(&mut cluster);
 
@@ -171,6 +173,42 @@ fn grants(cluster: &Cluster, shop: &str, billing: &str) {
     guest.until("Permissions Violation for Subscription to \"@shop.orders.new.*\"");
     assert_eq!(Client::new(cluster, "s2", shop).send("PUB orders.new.8 0\r\n").flush(), "");
     assert!(!guest.flush().contains("orders.new.8"));
+}
+
+fn new_streams(cluster: &Cluster, shop: &str, billing: &str) {
+    let [mut owner, mut other] = ["s1", "s3"].map(|server| Client::new(cluster, server, shop));
+    owner.send("SUB _INBOX.c 1\r\nSUB prices 2");
+    other.send("SUB _INBOX.d 1");
+    let mut create = |name: &str, no_ack: bool| {
+        let body = json!({ "name": name, "no_ack": no_ack }).to_string();
+        owner.send(&format!("PUB $JS.API.STREAM.CREATE.{name} _INBOX.c {}\r\n{body}", body.len()));
+        owner.until("\"created\"");
+    };
+    for number in 0..10 {
+        create(&format!("new{number}"), false);
+        other.send(&format!("PUB new{number} _INBOX.d 0\r\n")).until("\"seq\":1");
+    }
+    create("prices", true);
+    cluster.orch(&["topic", "grant", "shop/prices", "--to", "billing", "--can", "publish"]).ok();
+    let mut guest = Client::new(cluster, "s1", billing);
+    // Its answer follows the acknowledgements of earlier publishes.
+    let info = "PUB $JS.API.STREAM.INFO.prices@shop _INBOX.e 0\r\n";
+    guest.send("SUB _INBOX.e 1").send(info).until("\"no_ack\":true");
+    let said = guest.send("PUB @shop.prices _INBOX.e 0\r\n").send(info).until("\"messages\":1");
+    assert!(!said.contains("\"seq\""), "{said}");
+    owner.until("MSG prices 2 @billing._INBOX.e 0");
+    owner.send("PUB $JS.API.STREAM.MSG.GET.prices _INBOX.c 9\r\n{\"seq\":1}").until("\"data\"");
+    cluster.orch_at("s1", &["audit"]).ok().says(&["NATS STREAM.MSG.GET.prices"]);
+}
+
+fn missing_project(cluster: &Cluster) {
+    let options = json!({ "user": "brief", "pass": cluster.login("s1").unwrap().1 });
+    Client::with(cluster, "s2", &options).until("Authorization Violation");
+    cluster.orch(&["project", "create", "brief"]).ok();
+    let mut client = Client::with(cluster, "s2", &options);
+    assert_eq!(client.flush(), "");
+    cluster.orch(&["project", "delete", "brief"]).ok();
+    client.until("User Authentication Expired");
 }
 
 fn slow_consumer(cluster: &Cluster, shop: &str) {

@@ -49,6 +49,7 @@ fn a_grant_shares_a_topic_until_it_is_revoked_and_no_message_is_audited() {
         orch("topic revoke shop/orders --from billing").ok();
         assert_eq!(waiting.join().unwrap(), 404);
     });
+    orch("topic tail shop/orders -n 1").ok().says(&["hush-2"]);
     orch("topic rm shop/orders --yes").ok();
 
     let rows = rows(&cluster, "s1");
@@ -56,6 +57,6 @@ fn a_grant_shares_a_topic_until_it_is_revoked_and_no_message_is_audited() {
     let count =
         |part: &str| rows.iter().filter(|row| row["what"].to_string().contains(part)).count();
     assert_eq!(["/grant", "/revoke", "/redrive", "/subscription"].map(count), [1, 1, 1, 3]);
-    // Only the two refusals.
-    assert_eq!(["/messages", "/pull", "/settle"].map(count), [2, 0, 0]);
+    // The three reads, and the denied publish.
+    assert_eq!(["/messages", "/pull", "/settle"].map(count), [4, 0, 0]);
 }

@@ -217,6 +217,10 @@ pub(super) async fn tail(context: &Context, args: TailArgs) -> Result<(), Failur
             return Ok(());
         }
         position = ("from", list.next);
+        if args.follow && list.items.len() < 100 {
+            // Each request has a row in the audit log.
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
     }
 }
 
