@@ -635,7 +635,9 @@ fn every_key_is_known_once() {
         names.sort();
         names.dedup();
         assert_eq!(names.len(), count, "{place}");
-        assert!(keys.iter().all(|key| crate::advice::unsupported(key.name).is_none()), "{place}");
+        // Outside a step, `services` is Compose's.
+        let mut keys = keys.iter().filter(|key| (*place, key.name) != ("steps", "services"));
+        assert!(keys.all(|key| crate::advice::unsupported(key.name).is_none()), "{place}");
     }
 }
 

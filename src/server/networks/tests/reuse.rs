@@ -48,7 +48,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 struct LaggingCluster {
     cluster: Cluster,
     in_flight: BTreeMap<u8, v1::NetworkUpdate>,
-    /// Nodes that were lost at some time.
+    /// Nodes that were lost, and have applied no update since.
     lost: BTreeSet<u8>,
 }
 
@@ -74,6 +74,7 @@ impl LaggingCluster {
                 let Some(update) = self.in_flight.remove(&node) else { return };
                 let topology = cluster.nodes.get_mut(&node).unwrap();
                 assert!(update.deltas.iter().all(|one| topology.apply(rpc::unpack(one).unwrap())));
+                self.lost.remove(&node);
                 cluster.hub.acknowledge(&name(node), update.position);
                 self.in_flight.insert(node, cluster.hub.update(&name(node)));
             }
@@ -108,16 +109,11 @@ impl LaggingCluster {
         (1..=3).for_each(|node| self.take(node, step));
     }
 
-    /// Each address that this node knows belongs to the allocation that the node has for it. Of a
-    /// node that was lost, only those count that its new replicas can reach.
+    /// Each address that this node knows belongs to the allocation that the node has for it. A lost
+    /// node holds no address.
     fn check_leases(&self, node: u8) {
-        let (topology, live) = (&self.cluster.nodes[&node], live_on(&self.cluster, node));
-        let used = topology.networks.values().filter(|network| {
-            let mut members = network.members.iter();
-            !self.lost.contains(&node)
-                || members
-                    .any(|(at, one)| live.contains(&one.alloc) && topology.routes(*at, one.alloc))
-        });
+        let used =
+            self.cluster.nodes[&node].networks.values().filter(|_| !self.lost.contains(&node));
         let hosts = self.cluster.state.networks().hosts();
         for (address, member) in used.flat_map(|network| &network.members) {
             let host = hosts.values().find(|host| host.block == AddressBlock::of(*address));
