@@ -126,7 +126,7 @@ pub struct NewMessage {
 }
 
 /// Messages to publish.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
     /// In order; each is stored or refused by itself.
@@ -215,7 +215,7 @@ pub struct DeliveryAnswer {
 }
 
 /// Answers to deliveries.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SettleRequest {
     /// In order; each is applied or refused by itself.

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use super::SpecOrigin;
+use crate::limits::CLUSTER_TOPIC_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::project::{Project, ProjectSettings, ProjectState};
 use crate::model::variable::Layer;
 use crate::state::apply::ApplyContext;
+use crate::state::backlog::FollowUp;
 use crate::state::event::ProjectEvent;
 use crate::state::{Job, Rejected, RejectedCode, State};
 
@@ -65,6 +67,20 @@ impl ApplyContext<'_> {
         self.atomically(|change| change.replace(project, part))
     }
 
+    /// Also lets triggers subscribe again that are newer than the snapshot.
+    fn check_restored_topics(&mut self, name: &ProjectName) -> Result<(), Rejected> {
+        let topics = self.state.topics();
+        let restored: Vec<_> = topics.of(name).map(|topic| topic.id.clone()).collect();
+        if !restored.is_empty() && topics.used() > CLUSTER_TOPIC_BYTES_MAX {
+            let message = format!(
+                "the messages of project {name} exceed the cluster's limit; purge other topics first"
+            );
+            return Err(Rejected::new(RejectedCode::Conflict, message));
+        }
+        restored.into_iter().for_each(|topic| self.defer(FollowUp::Topic(topic)));
+        Ok(())
+    }
+
     fn replace(&mut self, saved: &Project, part: &State) -> Result<(), Rejected> {
         let (name, at) = (&saved.name, self.stamp.at);
         let known = self.state.projects.get(name).cloned();
@@ -83,6 +99,7 @@ impl ApplyContext<'_> {
         for table in self.state.tables_mut() {
             table.restore_project(name, part);
         }
+        self.check_restored_topics(name)?;
         self.restore_variables(&Layer::Project(name.clone()), &part.variables);
         for (id, job) in self.jobs_now(name) {
             match part.jobs.get(&id) {

@@ -125,3 +125,19 @@ fn a_cycle_of_workflows_ends_with_a_dead_letter() {
     assert_eq!(runs(&played, "orders") + runs(&played, "back"), usize::from(RUN_DEPTH_MAX));
     assert_eq!(left(&played, "orders"), Some((0, 1)));
 }
+
+#[test]
+fn a_trigger_of_another_project_subscribes_again_after_a_restore() {
+    let mut played = Played::new(SENDER);
+    create(&mut played, "orders");
+    let mut bytes = Vec::new();
+    let saved = played.state.of_project(&ProjectName::default()).unwrap();
+    crate::state::snapshot::write(&saved, &mut bytes).unwrap();
+    played.submit(&format!("project: billing\n{}", receiver("order", "")));
+    let (to, rights) = ("billing".parse().unwrap(), [TopicRight::Subscribe].into());
+    played.apply(TopicChange::Grant { topic: topic("orders"), to, rights }.into()).reply.unwrap();
+    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    played.apply(Command::RestoreChunk { offset: 0, bytes });
+    played.apply(Command::RestoreCommit { length, checksum, keep_zk: false }).reply.unwrap();
+    assert_eq!(left(&played, "orders"), Some((0, 0)));
+}
