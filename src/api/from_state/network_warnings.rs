@@ -14,7 +14,7 @@ fn tasks(spec: &JobSpec) -> impl Iterator<Item = &TaskSpec> {
     let steps = spec.workflow.iter().flat_map(|workflow| workflow.steps.iter());
     let of_steps = steps.filter_map(|step| match &step.action {
         StepAction::Task(task) => Some(&task.spec.tasks),
-        StepAction::Job(_) | StepAction::Gate(_) => None,
+        StepAction::Job(_) | StepAction::Gate(_) | StepAction::Publish(_) => None,
     });
     spec.tasks.iter().chain(of_steps.flatten())
 }
