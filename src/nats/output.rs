@@ -106,7 +106,7 @@ impl Output {
             self.discard();
             return false;
         }
-        queue.chunks.extend(chunks.iter().map(|chunk| Bytes::clone(chunk)));
+        queue.chunks.extend(chunks.iter().copied().cloned());
         queue.bytes += bytes;
         self.usage.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.filled.notify_one();

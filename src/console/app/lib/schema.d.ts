@@ -876,6 +876,8 @@ export interface components {
             budgets: components["schemas"]["Spending"][];
             /** @description The unit of `cost`, from `orch/prices`; may be empty. */
             currency: string;
+            /** @description Whether `orch/prices` is set; if not, `cost` has only what steps report. */
+            has_prices: boolean;
             /** @description The total and the projection in words. */
             message: string;
             /**
@@ -905,6 +907,29 @@ export interface components {
         DeclareRequest: {
             /** @description The app or pod, as Marathon's API has it. */
             definition: Record<string, never>;
+        };
+        /** @description A consumer's answer to a delivery. */
+        DeliveryAnswer: {
+            /**
+             * @description `ack`, `nack`, `extend`, `term` or `release`.
+             * @default
+             */
+            action: string;
+            /**
+             * @description With `nack` the time until the next delivery, with `extend` the time from now on.
+             * @default null
+             */
+            delay: string | null;
+            /**
+             * @description With `nack` and `term`: kept with the dead letter.
+             * @default null
+             */
+            reason: string | null;
+            /**
+             * @description That of the delivery.
+             * @default
+             */
+            receipt: string;
         };
         /** @description A comparison of the old and the new version over the same time. */
         DeploymentCheck: {
@@ -2080,6 +2105,61 @@ export interface components {
             /** @description Jobs with fields of their app or pod that are not honoured, as `orch status` takes them. */
             unmet: string[];
         };
+        /** @description The result of a change to several messages. */
+        MessageCount: {
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            count: number;
+        };
+        /** @description Messages that were read without consuming them. */
+        MessageList: {
+            /** @description Oldest first; empty at the end. */
+            items: components["schemas"]["MessageRow"][];
+            /**
+             * Format: int64
+             * @description The `from` of the next request.
+             */
+            next: number;
+        };
+        /** @description A stored message. */
+        MessageRow: {
+            /** @description When it was published. */
+            at: components["schemas"]["Time"];
+            /** @description The body, if it is UTF-8. */
+            body?: string | null;
+            /** @description Any other body. */
+            body_base64?: string | null;
+            /** @description Of a dead letter: `timeout`, `nack` or `term`. */
+            cause?: string | null;
+            /**
+             * Format: int32
+             * @description Of a delivery or dead letter: how often it was delivered.
+             */
+            deliveries?: number | null;
+            /** @description The project that published it. */
+            from: string;
+            /** @description The values of each header. */
+            headers: {
+                [key: string]: string[];
+            };
+            /** @description Its ID. */
+            id?: string | null;
+            /** @description Its key. */
+            key?: string | null;
+            /** @description Of a dead letter: the consumer's text. */
+            reason?: string | null;
+            /** @description Of a delivery: identifies it to `settle`. */
+            receipt?: string | null;
+            /**
+             * Format: int64
+             * @description Its sequence number.
+             */
+            seq: number;
+            /** @description Its subject. */
+            subject: string;
+        };
         /** @description The move of a replica to another node. It stops only after its replacement is ready. */
         MoveRow: {
             /** @description Its current node. */
@@ -2154,6 +2234,46 @@ export interface components {
             project: string;
             /** @description What needs attention. */
             warnings: string[];
+        };
+        /** @description A message to publish. */
+        NewMessage: {
+            /**
+             * @description The body as text.
+             * @default null
+             */
+            body: string | null;
+            /**
+             * @description Instead of `body`: any bytes.
+             * @default null
+             */
+            body_base64: string | null;
+            /**
+             * @description The time before its first delivery, for example `5m`.
+             * @default null
+             */
+            delay: string | null;
+            /**
+             * @description The values of each header.
+             * @default {}
+             */
+            headers: {
+                [key: string]: string[];
+            };
+            /**
+             * @description A further message with this ID is dropped.
+             * @default null
+             */
+            id: string | null;
+            /**
+             * @description Messages with the same key are delivered one at a time, in order.
+             * @default null
+             */
+            key: string | null;
+            /**
+             * @description One of the topic's subjects [default: its first].
+             * @default null
+             */
+            subject: string | null;
         };
         /** @description A suggested command. */
         NextStep: {
@@ -2754,6 +2874,48 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_MessageRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description When it was published. */
+                at: components["schemas"]["Time"];
+                /** @description The body, if it is UTF-8. */
+                body?: string | null;
+                /** @description Any other body. */
+                body_base64?: string | null;
+                /** @description Of a dead letter: `timeout`, `nack` or `term`. */
+                cause?: string | null;
+                /**
+                 * Format: int32
+                 * @description Of a delivery or dead letter: how often it was delivered.
+                 */
+                deliveries?: number | null;
+                /** @description The project that published it. */
+                from: string;
+                /** @description The values of each header. */
+                headers: {
+                    [key: string]: string[];
+                };
+                /** @description Its ID. */
+                id?: string | null;
+                /** @description Its key. */
+                key?: string | null;
+                /** @description Of a dead letter: the consumer's text. */
+                reason?: string | null;
+                /** @description Of a delivery: identifies it to `settle`. */
+                receipt?: string | null;
+                /**
+                 * Format: int64
+                 * @description Its sequence number.
+                 */
+                seq: number;
+                /** @description Its subject. */
+                subject: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_NetworkRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -2934,7 +3096,7 @@ export interface components {
                 nodes: string[];
                 /**
                  * @description What it reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`,
-                 *     `volumes`.
+                 *     `volumes`, `messages`.
                  */
                 quota: {
                     [key: string]: components["schemas"]["QuotaRow"];
@@ -2992,6 +3154,21 @@ export interface components {
                 started_at: components["schemas"]["Time"];
                 /** @description Its release. */
                 version: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_PublishRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description It was dropped for its ID, and `seq` is that of the first one. */
+                duplicate: boolean;
+                /**
+                 * Format: int64
+                 * @description Its sequence number.
+                 */
+                seq: number;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3366,6 +3543,59 @@ export interface components {
                 role?: string | null;
                 /** @description Of a login: its user, for example `user:sso/ann`. */
                 user?: string | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_TopicRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description What they count for `size`.
+                 */
+                bytes: number;
+                /**
+                 * Format: int64
+                 * @description Messages that expired or were dropped before a subscription had acknowledged them.
+                 */
+                dropped: number;
+                /** @description The rights of other projects. */
+                grants: {
+                    [key: string]: string[];
+                };
+                /** @description The age at which messages expire; none: never. */
+                keep?: string | null;
+                /**
+                 * Format: int64
+                 * @description The last sequence number that was assigned.
+                 */
+                last_seq: number;
+                /**
+                 * Format: int64
+                 * @description The number of stored messages.
+                 */
+                messages: number;
+                /** @description Its name in that project. */
+                name: string;
+                /** @description `reject` or `drop-oldest`. */
+                on_full: string;
+                /** @description The owning project. */
+                project: string;
+                /** @description `limits` or `work-queue`. */
+                retention: string;
+                /**
+                 * Format: int64
+                 * @description The maximum of `bytes`.
+                 */
+                size: number;
+                /** @description The patterns of its subjects. */
+                subjects: string[];
+                /** @description By project and name. */
+                subscriptions: components["schemas"]["SubscriptionRow"][];
+                /** @description What needs attention. */
+                warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3919,7 +4149,7 @@ export interface components {
              */
             like: string | null;
             /**
-             * @description Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`.
+             * @description Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages`.
              * @default {}
              */
             max: {
@@ -3992,7 +4222,7 @@ export interface components {
             nodes: string[];
             /**
              * @description What it reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`,
-             *     `volumes`.
+             *     `volumes`, `messages`.
              */
             quota: {
                 [key: string]: components["schemas"]["QuotaRow"];
@@ -4111,6 +4341,35 @@ export interface components {
             started_at: components["schemas"]["Time"];
             /** @description Its release. */
             version: string;
+        };
+        /** @description Messages to publish. */
+        PublishRequest: {
+            /** @description In order; each is stored or refused by itself. */
+            messages: components["schemas"]["NewMessage"][];
+        };
+        /** @description A message that is on disk on a majority. */
+        PublishRow: {
+            /** @description It was dropped for its ID, and `seq` is that of the first one. */
+            duplicate: boolean;
+            /**
+             * Format: int64
+             * @description Its sequence number.
+             */
+            seq: number;
+        };
+        /** @description A request for deliveries. */
+        PullMessages: {
+            /**
+             * Format: int32
+             * @description The maximum number [default: 1].
+             * @default null
+             */
+            count: number | null;
+            /**
+             * @description How long to wait for the first one [default: 0s].
+             * @default null
+             */
+            wait: string | null;
         };
         /** @description The settings of a pool, with either `webhook` or `job`. */
         PutPool: {
@@ -4385,6 +4644,15 @@ export interface components {
             state: string;
             /** @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`. */
             type: string;
+        };
+        /** @description The dead letters to deliver again. */
+        RedriveRequest: {
+            /**
+             * Format: int64
+             * @description Only this one [default: all].
+             * @default null
+             */
+            seq: number | null;
         };
         /** @description A reason why nodes can't take a replica. */
         Refusal: {
@@ -4904,6 +5172,11 @@ export interface components {
              */
             moved_ms: number;
         };
+        /** @description Answers to deliveries. */
+        SettleRequest: {
+            /** @description In order; each is applied or refused by itself. */
+            answers: components["schemas"]["DeliveryAnswer"][];
+        };
         /** @description A silence. */
         SilenceRow: {
             /** @description The name of the alerts. */
@@ -5172,7 +5445,7 @@ export interface components {
             /** @description The command that lets it continue, if `message` suggests one. */
             command?: string | null;
             ended_at?: components["schemas"]["Time"] | null;
-            /** @description `task`, `job`, `approve`, `signal`, `sleep` or `check`. */
+            /** @description `task`, `job`, `publish`, `approve`, `signal`, `sleep` or `check`. */
             kind: string;
             /** @description While it is retrying: `message` without the time until the next attempt. */
             last_failure?: string | null;
@@ -5218,6 +5491,76 @@ export interface components {
             version: number;
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
+        };
+        /** @description A subscription of a topic. */
+        SubscriptionRow: {
+            /** @description The time for an acknowledgement. */
+            ack_wait: string;
+            /**
+             * Format: int64
+             * @description Messages acknowledged so far.
+             */
+            acked: number;
+            /**
+             * Format: int64
+             * @description Messages that are neither acknowledged nor dead.
+             */
+            backlog: number;
+            /**
+             * Format: int64
+             * @description Dead letters.
+             */
+            dead: number;
+            /**
+             * Format: int64
+             * @description The part of the backlog that waits for its delay.
+             */
+            delayed: number;
+            /** @description Patterns of subjects; empty: all. */
+            filters: string[];
+            /**
+             * Format: int64
+             * @description The part of the backlog that consumers have.
+             */
+            in_flight: number;
+            /**
+             * Format: int32
+             * @description Deliveries before a message becomes a dead letter; none: unlimited.
+             */
+            max_deliver?: number | null;
+            /** @description Its name in that project. */
+            name: string;
+            /**
+             * Format: int64
+             * @description How long the oldest message has been due.
+             */
+            oldest_seconds: number;
+            /** @description The project that consumes. */
+            project: string;
+        };
+        /** @description Settings of a subscription. Absent ones stay as they are. */
+        SubscriptionSettings: {
+            /**
+             * @description The time for an acknowledgement [default: 30s].
+             * @default null
+             */
+            ack_wait: string | null;
+            /**
+             * @description Patterns of subjects [default: all].
+             * @default null
+             */
+            filters: string[] | null;
+            /**
+             * Format: int32
+             * @description Deliveries before a message becomes a dead letter [default: 5].
+             * @default null
+             */
+            max_deliver: number | null;
+            /**
+             * @description `first`, `new` or a sequence number [default: first].
+             * @default null
+             */
+            start: string | null;
         };
         /** @description A suspension. */
         SuspendSource: {
@@ -5399,6 +5742,99 @@ export interface components {
             /** @description Of a login: its user, for example `user:sso/ann`. */
             user?: string | null;
         };
+        /** @description Rights of another project, to add or to revoke. */
+        TopicGrant: {
+            /** @description `publish`, `subscribe` or both. */
+            can: string[];
+            /** @description The other project. */
+            project: string;
+        };
+        /** @description A topic. A project with a grant sees only its own grant and subscriptions. */
+        TopicRow: {
+            /**
+             * Format: int64
+             * @description What they count for `size`.
+             */
+            bytes: number;
+            /**
+             * Format: int64
+             * @description Messages that expired or were dropped before a subscription had acknowledged them.
+             */
+            dropped: number;
+            /** @description The rights of other projects. */
+            grants: {
+                [key: string]: string[];
+            };
+            /** @description The age at which messages expire; none: never. */
+            keep?: string | null;
+            /**
+             * Format: int64
+             * @description The last sequence number that was assigned.
+             */
+            last_seq: number;
+            /**
+             * Format: int64
+             * @description The number of stored messages.
+             */
+            messages: number;
+            /** @description Its name in that project. */
+            name: string;
+            /** @description `reject` or `drop-oldest`. */
+            on_full: string;
+            /** @description The owning project. */
+            project: string;
+            /** @description `limits` or `work-queue`. */
+            retention: string;
+            /**
+             * Format: int64
+             * @description The maximum of `bytes`.
+             */
+            size: number;
+            /** @description The patterns of its subjects. */
+            subjects: string[];
+            /** @description By project and name. */
+            subscriptions: components["schemas"]["SubscriptionRow"][];
+            /** @description What needs attention. */
+            warnings: string[];
+        };
+        /** @description Settings of a topic. Absent ones have their default, or with `PATCH` stay as they are. */
+        TopicSettings: {
+            /**
+             * @description A duration, or `forever` [default: 7d].
+             * @default null
+             */
+            keep: string | null;
+            /**
+             * @description `reject` or `drop-oldest` [default: reject].
+             * @default null
+             */
+            on_full: string | null;
+            /**
+             * @description `limits`, or `work-queue` to remove acknowledged messages [default: limits].
+             * @default null
+             */
+            retention: string | null;
+            /**
+             * @description The maximum of stored messages [default: 64Mi].
+             * @default null
+             */
+            size: string | null;
+        };
+        /** @description A text message from a WebSocket's client, with exactly one operation. */
+        TopicSocketRequest: {
+            /**
+             * Format: int64
+             * @description Returned in the reply.
+             * @default 0
+             */
+            id: number;
+            /** @default null */
+            publish: components["schemas"]["PublishRequest"] | null;
+            /** @default null */
+            pull: components["schemas"]["PullMessages"] | null;
+            /** @default null */
+            settle: components["schemas"]["SettleRequest"] | null;
+        };
         /** @description The result of a leadership transfer. */
         TransferReply: {
             /** @description The new leader. */
@@ -5545,6 +5981,8 @@ export interface components {
              * @description The index of this write, for the next `?if_index=`.
              */
             index: number;
+            /** @description Set if a source owns the variable, and will undo the write. */
+            warning?: string | null;
         };
         /** @description The deployment of a version. */
         VersionDeployment: {
