@@ -95,7 +95,7 @@ fn messages_wait_for_a_paused_or_stopped_job_but_not_for_a_purged_one() {
 }
 
 #[test]
-fn another_project_needs_a_grant_and_is_told_so() {
+fn a_missing_grant_of_another_project_is_reported() {
     let mut played = with_receiver(&format!("project: other\n{}", receiver("order", "")));
     let spec = played.state.job(&"other/bill".parse().unwrap()).unwrap().spec().clone();
     send(&mut played, 1);
