@@ -21,6 +21,8 @@ fn messages_pass_through_any_server_and_hold_up_nothing() {
     cluster.agent("n1", &["--runtime", "process"]);
     consume_acknowledges_only_its_output(&cluster);
     a_full_topic_refuses(&cluster);
+    mistakes_are_refused_with_a_remedy(&cluster);
+    tail_counts_only_stored_messages(&cluster);
     a_socket_publishes_and_consumes(&cluster);
     a_large_purge_answers_when_it_is_done(&cluster);
     messages_start_runs_and_scale_a_service(&cluster);
@@ -56,6 +58,32 @@ fn a_full_topic_refuses(cluster: &Cluster) {
     orch(cluster, "topic set small --on-full drop-oldest").ok();
     publish().ok();
     assert_eq!(orch(cluster, "topic status small -o json").ok().json()["messages"], 1);
+}
+
+fn mistakes_are_refused_with_a_remedy(cluster: &Cluster) {
+    for (line, remedy) in [
+        ("create a --size 1Mi", "orch topic set default/a"),
+        ("set a --size 64", "64Mi"),
+        ("publish a late --delay 8d", "raise --keep"),
+        ("consume a --as f --filter paid --count 0", "a or a.>"),
+        ("rm a --as job.invoice --yes", "change the job"),
+        ("redrive a --as other", "orch topic status a"),
+    ] {
+        assert_ne!(orch(cluster, &format!("topic {line}")).says(&[remedy]).code, 0, "{line}");
+    }
+}
+
+fn tail_counts_only_stored_messages(cluster: &Cluster) {
+    for line in [
+        "create q --work-queue",
+        "publish q one",
+        "publish q two",
+        "publish q three --subject q.paid",
+        "consume q --as c --filter q.* --count 1",
+    ] {
+        orch(cluster, &format!("topic {line}")).ok();
+    }
+    assert_eq!(orch(cluster, "topic tail q -n 1 -o json").ok().json()["body"], "two");
 }
 
 fn a_socket_publishes_and_consumes(cluster: &Cluster) {

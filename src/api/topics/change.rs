@@ -207,6 +207,9 @@ pub(super) async fn put_subscription(
         let view = context.newest().await?;
         let topic =
             view.state.topics().authorize(&access.by, &access.topic, TopicRight::Subscribe)?;
+        for filter in given.filters.iter().flatten() {
+            convert::check_filter(&topic.spec, filter)?;
+        }
         topic.subscription(&subscription).map(|found| SubscriptionSpec::clone(&found.spec))
     };
     let mode =

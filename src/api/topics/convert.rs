@@ -10,9 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use crate::error::Problem;
 use crate::limits::{
     API_MESSAGE_WAIT_MS_MAX, API_MESSAGES_BYTES_MAX, TOPIC_DURATION_MS_MAX, TOPIC_HEADERS_MAX,
-    TOPIC_PULL_MAX,
+    TOPIC_MESSAGE_OVERHEAD_BYTES, TOPIC_PULL_MAX,
 };
 use crate::model::resources::ByteSize;
+use crate::model::subject;
 use crate::model::time::Millis;
 use crate::model::topic::{
     Message, Receipt, Settlement, StartAt, StoredMessage, SubscriptionSpec, TopicSpec,
@@ -46,11 +47,30 @@ pub(super) fn topic_spec(mut spec: TopicSpec, given: TopicSettings) -> Result<To
     if given.keep.is_some() {
         spec.keep = optional("keep", given.keep.filter(|keep| keep != "forever"))?;
     }
-    spec.size = optional::<ByteSize>("size", given.size)?.map_or(spec.size, |size| size.0);
+    if let Some(size) = optional::<ByteSize>("size", given.size)? {
+        if size.0 <= TOPIC_MESSAGE_OVERHEAD_BYTES {
+            return Err(Problem::invalid(format!(
+                "size: no message fits into {} bytes; use for example 64Mi",
+                size.0
+            )));
+        }
+        spec.size = size.0;
+    }
     spec.on_full = optional("on_full", given.on_full)?.unwrap_or(spec.on_full);
     spec.retention = optional("retention", given.retention)?.unwrap_or(spec.retention);
     spec.check()?;
     Ok(spec)
+}
+
+/// Refuses a filter that no message of the topic can pass.
+pub(super) fn check_filter(topic: &TopicSpec, filter: &str) -> Result<(), Problem> {
+    if topic.subjects.iter().any(|one| subject::overlap(one, filter)) {
+        return Ok(());
+    }
+    Err(Problem::invalid(format!(
+        "filters: {filter:.64} matches no subject of the topic; use one within {}",
+        topic.subjects.join(" or ")
+    )))
 }
 
 pub(super) fn subscription_spec(

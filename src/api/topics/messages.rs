@@ -204,18 +204,18 @@ pub(super) async fn read_messages(
         TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let pull = convert::pull(TOPIC_PULL_MAX, query.wait)?;
     let _slot = context.stream_slot()?;
-    let end = context
-        .newest()
-        .await?
-        .state
-        .topics()
-        .authorize(&by, &topic, TopicRight::Subscribe)?
-        .last_seq
-        + 1;
-    let from = match (query.from, query.last) {
-        (from, None) => from.unwrap_or(1),
-        (None, Some(last)) => end.saturating_sub(last),
-        _ => return Err(Problem::bad_request("?from= conflicts with ?last=; use one of them")),
+    let from = {
+        let view = context.newest().await?;
+        let stored = view.state.topics().authorize(&by, &topic, TopicRight::Subscribe)?;
+        match (query.from, query.last) {
+            (from, None) => from.unwrap_or(1),
+            (None, Some(last)) if last >= stored.count() => stored.first_seq(),
+            // Sequence numbers have gaps, for example in a work queue.
+            (None, Some(last)) => {
+                stored.messages_from(0).nth_back(last as usize).map_or(1, |before| before.seq + 1)
+            }
+            _ => return Err(Problem::bad_request("?from= conflicts with ?last=; use one of them")),
+        }
     };
     let found = context.topics.tail(&by, &topic, from, pull);
     let found = context.stop.run_until_cancelled(found).await.ok_or_else(stopping)??;

@@ -63,7 +63,13 @@ impl TopicAccess {
     }
 
     fn subscription(&self, name: Option<&str>) -> Result<SubscriptionId, Problem> {
-        Ok(SubscriptionId::new(&self.by, required(name)?)?)
+        let name = required(name)?;
+        if name.starts_with("job.") {
+            return Err(Problem::invalid(
+                "subscription: job.NAME belongs to a trigger; change the job, or use another name",
+            ));
+        }
+        Ok(SubscriptionId::new(&self.by, name)?)
     }
 
     /// Also that of a trigger, whose dead letters clients may read and redrive.

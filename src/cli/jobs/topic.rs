@@ -122,7 +122,7 @@ struct TopicFlags {
     /// How long messages are kept, or forever; 7d in a new topic
     #[arg(long, value_name = "DURATION")]
     keep: Option<String>,
-    /// The maximum of stored messages; 64Mi in a new topic
+    /// The total size of stored messages; 64Mi in a new topic
     #[arg(long)]
     size: Option<String>,
     /// What a full topic does; reject in a new topic
@@ -158,6 +158,13 @@ impl TopicRef {
         self.request(method, Some(action), self.project.name())
     }
 
+    /// A request about an existing subscription, which may be another project's.
+    fn on_subscription(&self, method: Method, action: &str, name: &str) -> ApiCall {
+        let hint =
+            format!("orch topic status {}; -p selects the subscription's project", self.topic);
+        self.call(method, action).parameter("subscription", name).hint(hint)
+    }
+
     /// A request of the owner: `PROJECT/` takes precedence over a default project.
     fn as_owner(&self, method: Method, action: Option<&str>) -> ApiCall {
         let project =
@@ -190,8 +197,7 @@ async fn dispatch(verb: TopicVerb, context: &Context) -> Result<(), Failure> {
         TopicVerb::Consume(args) => return messages::consume(context, args).await,
         TopicVerb::Tail(args) => return messages::tail(context, args).await,
         TopicVerb::Redrive { target, subscription, seq } => {
-            let call =
-                target.call(Method::POST, "redrive").parameter("subscription", &subscription);
+            let call = target.on_subscription(Method::POST, "redrive", &subscription);
             let done: MessageCount =
                 context.client.json(call.json(&RedriveRequest { seq })?).await?;
             let letters = count(done.count, "dead letter", "dead letters");
@@ -221,15 +227,26 @@ async fn dispatch(verb: TopicVerb, context: &Context) -> Result<(), Failure> {
         }
         TopicVerb::Revoke { target, from, can } => {
             let (call, rights) = target.grant("revoke", &from, &can)?;
-            (call, format!("revoked {rights} from {from}"))
+            let lost = if can.contains(&TopicRight::Subscribe) {
+                ", and removed its subscriptions"
+            } else {
+                ""
+            };
+            (
+                call.hint(format!("orch topic status {}", target.topic)),
+                format!("revoked {rights} from {from}{lost}"),
+            )
         }
         TopicVerb::Purge { target, yes } => {
             confirm(yes, &format!("This removes all messages of {}.", target.topic))?;
             (target.as_owner(Method::POST, Some("purge")), format!("purged topic {}", target.topic))
         }
         TopicVerb::Rm { target, subscription: Some(name), yes } => {
-            confirm(yes, &format!("This removes subscription {name} with its dead letters."))?;
-            let call = target.call(Method::DELETE, "subscription").parameter("subscription", &name);
+            confirm(
+                yes,
+                &format!("This removes subscription {name} with its backlog and dead letters."),
+            )?;
+            let call = target.on_subscription(Method::DELETE, "subscription", &name);
             (call, format!("removed subscription {name}"))
         }
         TopicVerb::Rm { target, subscription: None, yes } => {

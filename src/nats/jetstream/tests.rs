@@ -39,6 +39,7 @@ fn what_is_not_supported_is_refused_by_name() {
         ("max_msgs", read_stream("s", fields(json!({ "max_msgs": -2 }))).err()),
         ("ack_policy", read_consumer("", fields(json!({ "ack_policy": "all" }))).err()),
         ("group", PullRequest::parse(br#"{"group":"g"}"#).err()),
+        ("orch-key", wire::read_headers(b"NATS/1.0\r\norch-key: k\r\n\r\n", "s").err()),
         ("Nats-TTL", wire::read_headers(b"NATS/1.0\r\nNats-TTL: 1s\r\n\r\n", "s").err()),
     ];
     for (name, error) in errors {
@@ -48,7 +49,8 @@ fn what_is_not_supported_is_refused_by_name() {
 
 #[test]
 fn headers_and_acknowledgements_are_read() {
-    let block = "NATS/1.0\r\nNats-Msg-Id: 7\r\nOrch-Key: k\r\nA: b:c\r\nA: d\r\n\r\n";
+    let block =
+        "NATS/1.0\r\nNats-Msg-Id: 7\r\nOrch-Key: k\r\nA: b:c\r\nA: d\r\nOrch-Run-Depth: 1\r\n\r\n";
     let message = wire::read_headers(block.as_bytes(), "s").unwrap();
     assert_eq!((message.id.as_deref(), message.key.as_deref()), (Some("7"), Some("k")));
     assert_eq!(wire::write_headers(&message), block);

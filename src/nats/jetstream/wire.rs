@@ -72,6 +72,13 @@ pub(super) fn read_headers(block: &[u8], stream: &str) -> ApiResult<Message> {
             _ if UNSUPPORTED.iter().any(|prefix| name.starts_with(*prefix)) => {
                 return Err(ApiError::unsupported(format!("{name:.64}")));
             }
+            // A misspelled one would silently lose the order or the delay.
+            _ if name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("Orch-"))
+                && name != "Orch-Run-Depth" =>
+            {
+                let known = "spelled Orch-Key, Orch-Delay or Orch-Run-Depth";
+                return Err(invalid(&format!("{name:.64}"), known));
+            }
             _ if message.headers.len() == TOPIC_HEADERS_MAX => {
                 return Err(invalid("headers", &format!("at most {TOPIC_HEADERS_MAX}")));
             }

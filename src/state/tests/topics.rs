@@ -172,6 +172,16 @@ fn an_extended_delivery_holds_its_key_and_an_old_receipt_can_only_ack() {
 }
 
 #[test]
+fn a_message_that_would_expire_during_its_delay_is_refused() {
+    let mut shop = Shop::new(TopicSpec { keep: Some(Millis(9000)), ..plain() }, once());
+    let delayed = |delay| Message { delay: Some(Millis(delay)), ..keyed("a") };
+    assert_eq!(shop.publish(delayed(9000)), Err(TopicErrorKind::Invalid));
+    assert_eq!(shop.publish(delayed(8000)), Ok((1, false)));
+    shop.apply(put(TopicSpec { keep: None, ..plain() }));
+    assert_eq!(shop.publish(delayed(9000)), Ok((2, false)));
+}
+
+#[test]
 fn a_delayed_message_does_not_hold_up_an_earlier_one_of_its_key() {
     let mut shop = Shop::new(plain(), SubscriptionSpec::default());
     shop.publish_keys(&["a"]);

@@ -225,7 +225,7 @@ impl ApplyContext<'_> {
             Ok(known) if mode == PutMode::Ensure || known.spec == *spec => return Ok(()),
             Ok(_) if mode == PutMode::Create => {
                 return conflict(format!(
-                    "topic {id} exists with other settings; use another name"
+                    "topic {id} exists with other settings; change it: orch topic set {id}"
                 ));
             }
             Ok(known) if known.spec.retention != spec.retention => {

@@ -206,7 +206,8 @@ impl Topic {
             content.subject = literal.cloned().unwrap_or_default();
         }
         if content.subject.is_empty() || !self.spec.covers(&content.subject) {
-            let (id, example) = (&self.id, self.spec.subjects.first().map_or("", String::as_str));
+            let (id, first) = (&self.id, self.spec.subjects.first().map_or("", String::as_str));
+            let example = first.replace(['*', '>'], "new");
             let message =
                 format!("subject: must match a subject of topic {id}, for example {example}");
             return Err(TopicErrorKind::Invalid.error(message));
@@ -241,6 +242,13 @@ impl Topic {
             (
                 TopicErrorKind::WrongSequence(last),
                 format!("topic {id}: the last sequence number is {last}"),
+            )
+        } else if let Some(keep) = spec.keep.filter(|keep| content.delay >= Some(*keep)) {
+            (
+                TopicErrorKind::Invalid,
+                format!(
+                    "delay: messages of topic {id} expire after {keep}; use less, or raise --keep"
+                ),
             )
         } else if bytes > spec.size
             || spec.max_message_bytes.is_some_and(|max| content.payload_bytes() > max)

@@ -196,8 +196,7 @@ fn line(row: &MessageRow) -> String {
 pub(super) async fn tail(context: &Context, args: TailArgs) -> Result<(), Failure> {
     let (mut call, mut position, mut remaining) = match &args.dead {
         Some(name) => {
-            let call = args.target.call(Method::GET, "dead-letters");
-            (call.parameter("subscription", name), ("from", 1), u64::MAX)
+            (args.target.on_subscription(Method::GET, "dead-letters", name), ("from", 1), u64::MAX)
         }
         None => (args.target.call(Method::GET, "messages"), ("last", args.last), args.last),
     };
