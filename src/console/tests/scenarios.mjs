@@ -41,7 +41,8 @@ export async function submit(page, name, fields, command, confirm) {
   await button(page, name).click();
   const dialog = page.getByRole('dialog');
   for (const [name, value] of Object.entries(fields)) {
-    await dialog.getByRole('textbox', { name, exact: true }).fill(value);
+    const field = (role) => dialog.getByRole(role, { name, exact: true });
+    await field('textbox').or(field('spinbutton')).fill(value);
   }
   await dialog.getByText(command, { exact: true }).waitFor();
   await button(dialog, confirm).click();

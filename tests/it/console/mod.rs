@@ -30,6 +30,17 @@ steps:
   ship: { needs: approve, run: 'echo ${{ inputs.tag }} for ${{ steps.approve.ticket }}' }
 ";
 
+/// Exhausts its budget, and then asks a question.
+const TIDY: &str = "job: tidy
+budget: { cost: 2, else: approve }
+steps:
+  scan: { run: 'echo cost=3 >> $ORCH_USAGE' }
+  prune:
+    needs: scan
+    questions: { keep: { type: number } }
+    run: 'echo keeping $($ORCH_ASK keep Days)'
+";
+
 #[test]
 fn from_an_empty_cluster_to_a_job_that_runs() {
     let cluster = Cluster::single("process");
@@ -51,6 +62,8 @@ fn a_workflow_is_started_and_approved() {
     let cluster = Cluster::single("process");
     cluster.run(RELEASE);
     drive(&cluster, "workflow", &[]);
+    cluster.submit(TIDY);
+    drive(&cluster, "spending", &[]);
 }
 
 #[test]

@@ -17,6 +17,7 @@
         name,
         label: name,
         kind: 'value',
+        required: true,
         value: String(limits[name]),
       })),
       command: (values) =>
@@ -38,7 +39,7 @@
     <span class="quiet">{row.step || 'Spent'}:</span>
     {row.message}
     {#if Object.keys(row.limits).length > 0 && run.state !== 'succeeded' && session.may('control:job')}
-      <button class="plain" onclick={() => talk.ask(raise(row))}>Raise budget</button>
+      <button onclick={() => talk.ask(raise(row))}>Raise budget</button>
     {/if}
   </p>
 {/snippet}

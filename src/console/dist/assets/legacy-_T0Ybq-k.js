@@ -1,0 +1,1 @@
+import{bn as e}from"./index-CiTnMp72.js";e();
