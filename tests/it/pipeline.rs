@@ -84,7 +84,7 @@ fn signed_commits_are_built_tested_deployed_and_reported() {
     expect_page(&first);
 
     git.sign_as("eve", "-t ed25519");
-    for (link, target) in [("out", "/etc"), ("up", "../..")] {
+    for (link, target) in [("out", "/etc"), ("up", "deploy/..")] {
         std::os::unix::fs::symlink(target, git.directory().join(link)).unwrap();
     }
     let third = git.commit("Add links", &[(".orchignore", "*"), ("package.json", "{}")]);
