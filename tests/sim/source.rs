@@ -20,10 +20,13 @@ use super::user::{UserRequest, UserState, submit};
 const JOBS: [&str; 3] = ["a", "b", "c"];
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Changes all jobs.
+/// Changes all jobs. They have an image, since the default role of a source may not run processes.
 fn commit(outside: &Outside, release: &str, is_broken: bool) -> String {
     let mut files = JOBS.map(|name| {
-        (format!("{name}.yaml"), format!("job: {name}\nreplicas: 0\ncommand: [serve, {release}]\n"))
+        (
+            format!("{name}.yaml"),
+            format!("job: {name}\nreplicas: 0\nimage: shop\ncommand: [serve, {release}]\n"),
+        )
     });
     if is_broken {
         files[2].1.push_str("replcas: 1\n");
