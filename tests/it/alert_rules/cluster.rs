@@ -48,7 +48,7 @@ fn alerts_and_recorded_series_outlast_their_leader() {
     orch(&cluster, "status").ok().says(&["firing", "it is 1"]);
     let recorded = |cluster: &Cluster| {
         let path = "/prometheus/api/v1/query?query=shop:one%5B5m%5D";
-        cluster.http(&other).get(path).ok().value()["data"]["result"][0].take()
+        cluster.http(&other).get(path).ok().value()["data"]["result"][0].clone()
     };
     let before = wait_until("a recorded sample", LONG, || {
         Some(recorded(&cluster)).filter(|series| !series.is_null()).ok_or_else(String::new)

@@ -106,7 +106,7 @@ fn a_stream_that_falls_behind_the_kept_events_is_closed() {
         turn += 1;
         let app =
             |i| json!({ "id": format!("/a{i}"), "cmd": format!("sleep {turn}"), "instances": 0 });
-        marathon.put("/v2/apps?force=true", &(0..1000).map(app).collect()).ok();
+        marathon.put("/v2/apps?force=true", &(0..250).map(app).collect()).ok();
     }
     stream.read_to_end();
 }
