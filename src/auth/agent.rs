@@ -9,6 +9,7 @@ use super::config::Config;
 use super::credentials::Credentials;
 use super::join::{self, JoinError};
 use super::secret::digest;
+use super::secret_join::SecretClient;
 use super::store::{joined_with, read_member, write_member};
 use crate::clock::SharedClock;
 use crate::fault;
@@ -22,7 +23,7 @@ pub fn renewal_interval() -> Duration {
 }
 
 /// The credentials in the data directory of an agent or proxy; in a new directory, those obtained
-/// with its join token.
+/// with its join token, or else with the shared secret.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -37,6 +38,10 @@ pub async fn join_as(
     let known = known.map(|(chain, key)| Credentials::from_chain(chain, &key, clock.clone()));
     let known = known.transpose()?;
     let Some(token) = &config.token else {
+        if let Some(secret) = &config.agent_secret {
+            let client = SecretClient { net, clock, servers: &config.servers, secret };
+            return client.credentials(&member, dir, known.as_ref()).await;
+        }
         let servers = || config.servers.join(",");
         return known.ok_or_else(|| JoinError::NoToken(servers(), member.role));
     };

@@ -47,6 +47,8 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.ZooKeeper/TouchSessions", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Nats/Route", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Admission/Admit", AllowedCallers::Anybody),
+    ("/orch.v1.Admission/Authorities", AllowedCallers::Anybody),
+    ("/orch.v1.Admission/AdmitBySecret", AllowedCallers::Anybody),
     ("/orch.v1.Admission/Renew", AllowedCallers::Members),
     ("/orch.v1.Admission/Keys", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Endpoints/Follow", AllowedCallers::Members),

@@ -31,9 +31,9 @@ use crate::rpc::v1::{AdmitRequest, KeysRequest, RenewRequest};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
+pub(super) const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
 /// Internal.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Why a host can't be a member.
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +94,7 @@ pub enum JoinError {
 }
 
 /// Why one attempt failed.
-enum JoinAttemptError {
+pub(super) enum JoinAttemptError {
     /// Another server, or a later attempt, may succeed.
     Transient(String),
     /// No attempt will succeed.
@@ -113,7 +113,10 @@ impl From<Status> for JoinAttemptError {
     }
 }
 
-async fn client(net: &SharedNet, addr: &str) -> Result<AdmissionClient<Channel>, JoinAttemptError> {
+pub(super) async fn client(
+    net: &SharedNet,
+    addr: &str,
+) -> Result<AdmissionClient<Channel>, JoinAttemptError> {
     let client = MemberClient::new(net, CONNECT_TIMEOUT).request_timeout(RESPONSE_TIMEOUT);
     let channel = client.connect(addr).await.map_err(|error| match error {
         DialError::Unreachable(why) => JoinAttemptError::Transient(why),
@@ -152,7 +155,7 @@ async fn try_servers<T>(
     }
 }
 
-fn certificates(chain: Vec<bytes::Bytes>) -> Vec<CertificateDer<'static>> {
+pub(super) fn certificates(chain: Vec<bytes::Bytes>) -> Vec<CertificateDer<'static>> {
     chain.into_iter().map(|der| CertificateDer::from(der.to_vec())).collect()
 }
 
@@ -185,8 +188,11 @@ pub async fn admit(
     key: &MemberKey,
     clock: &SharedClock,
 ) -> Result<Vec<CertificateDer<'static>>, JoinError> {
-    let net: SharedNet =
-        Arc::new(TokenNet { net: net.clone(), authority: token.authority, clock: clock.clone() });
+    let net: SharedNet = Arc::new(TokenNet {
+        net: net.clone(),
+        authority: Some(token.authority),
+        clock: clock.clone(),
+    });
     let request = AdmitRequest {
         secret: token.secret.clone(),
         role: member.role.to_string(),
@@ -251,10 +257,11 @@ pub async fn fetch_keys(
 
 /// Connections of a host that only has a join token: to the cluster of the authority that it names.
 #[derive(Debug)]
-struct TokenNet {
-    net: SharedNet,
-    authority: Digest,
-    clock: SharedClock,
+pub(super) struct TokenNet {
+    pub(super) net: SharedNet,
+    /// None accepts any server.
+    pub(super) authority: Option<Digest>,
+    pub(super) clock: SharedClock,
 }
 
 impl Net for TokenNet {
@@ -307,7 +314,7 @@ fn wrong_cluster() -> rustls::Error {
 /// Accepts a server whose certificate comes from the authority that a join token names.
 #[derive(Debug)]
 struct TokenVerifier {
-    authority: Digest,
+    authority: Option<Digest>,
 }
 
 impl ServerCertVerifier for TokenVerifier {
@@ -319,7 +326,8 @@ impl ServerCertVerifier for TokenVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let root = intermediates.iter().find(|certificate| digest(certificate) == self.authority);
+        let Some(authority) = self.authority else { return Ok(ServerCertVerified::assertion()) };
+        let root = intermediates.iter().find(|certificate| digest(certificate) == authority);
         let root = root.ok_or_else(wrong_cluster)?;
         let verifier = verifier(&[root.clone().into_owned()])
             .map_err(|error| rustls::Error::General(error.to_string()))?;

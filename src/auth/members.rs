@@ -3,7 +3,7 @@
 //! Every client may finish its handshake, and its certificate is checked right after it. So a
 //! refused member gets the reason, which a TLS alert can't carry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -185,6 +185,14 @@ impl MemberConnections {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let all = table.expiries.clone().into_iter();
         all.map(|(member, (issue, ends))| (MemberIdentity { member, issue }, ends)).collect()
+    }
+
+    /// Drops the expiries of members that are not connected, unless `keep` names them.
+    pub fn retain_expiries(&self, keep: impl Fn(&MemberId) -> bool) {
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let ConnectionTable { open, expiries, .. } = &mut *table;
+        let connected: BTreeSet<_> = open.values().map(|one| &one.identity.member).collect();
+        expiries.retain(|member, _| connected.contains(member) || keep(member));
     }
 
     fn add(

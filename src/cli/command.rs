@@ -320,6 +320,9 @@ fn dispatch(cli: Cli, backends: &Backends) -> Outcome {
         Command::Version => version::print(&Context::offline(&globals)?),
         Command::Help(args) => help::run(&args, self::command(), &Context::offline(&globals)?),
         Command::Context(args) => in_runtime(contexts::run(args, &globals)),
+        Command::Ca(args) if args.is_offline() => {
+            in_runtime(authority::run(args, &Context::offline(&globals)?))
+        }
         Command::Login(args) => in_runtime(login::login(args, &globals)),
         Command::Logout => in_runtime(login::logout(&globals)),
         other => in_runtime(run_client_command(other, Context::new(&globals)?, backends)),

@@ -40,6 +40,12 @@ pub enum SettingsError {
     /// A join token is set with `--insecure`.
     #[error("a join token has no use with --insecure; leave out one of them")]
     InsecureToken,
+    /// A file with a shared secret is set with `--insecure`.
+    #[error("{0} has no use with --insecure; leave out one of them")]
+    InsecureSecret(&'static str),
+    /// A file with a shared secret is invalid.
+    #[error("{0}")]
+    SecretFile(String),
     /// Both `--insecure` and `--accept-insecure` are set.
     #[error(
         "--accept-insecure replaces --insecure while a cluster becomes secure; leave out --insecure"

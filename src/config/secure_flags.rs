@@ -9,6 +9,7 @@ use super::flags::SettingsError;
 use crate::auth::config::{Config, WebFiles};
 use crate::auth::keys::KeyFiles;
 use crate::auth::secret::JoinSecret;
+use crate::auth::shared_secret::SecretFile;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
 
 /// How a host joins: of `orch server` and `orch agent`.
@@ -21,6 +22,9 @@ pub struct JoinFlags {
     /// File with the join token
     #[arg(long, env = "ORCH_JOIN_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// File with the shared secret that admits agents and proxies: see orch help security
+    #[arg(long, env = "ORCH_AGENT_SECRET_FILE", value_name = "FILE")]
+    pub agent_secret_file: Option<PathBuf>,
 }
 
 impl JoinFlags {
@@ -50,12 +54,30 @@ impl JoinFlags {
         servers: Vec<String>,
     ) -> Result<Option<Config>, SettingsError> {
         let token = self.secret()?;
+        let agent_secret =
+            secret_file("--agent-secret-file", self.agent_secret_file.as_deref(), insecure)?;
         match (insecure, token) {
             (true, Some(_)) => Err(SettingsError::InsecureToken),
             (true, None) => Ok(None),
-            (false, token) => Ok(Some(Config { token, servers, ..Config::default() })),
+            (false, token) => checked(Config { token, agent_secret, servers, ..Config::default() }),
         }
     }
+}
+
+fn secret_file(
+    flag: &'static str,
+    path: Option<&Path>,
+    insecure: bool,
+) -> Result<Option<SecretFile>, SettingsError> {
+    if insecure && path.is_some() {
+        return Err(SettingsError::InsecureSecret(flag));
+    }
+    Ok(path.map(SecretFile::new))
+}
+
+fn checked(config: Config) -> Result<Option<Config>, SettingsError> {
+    config.check_secret_files().map_err(SettingsError::SecretFile)?;
+    Ok(Some(config))
 }
 
 /// The text of a file; none if it does not exist.
@@ -80,6 +102,12 @@ pub struct SecureFlags {
     /// How it joins.
     #[command(flatten)]
     pub join: JoinFlags,
+    /// File with the shared secret that admits servers
+    #[arg(long, env = "ORCH_BOOTSTRAP_SECRET_FILE", value_name = "FILE")]
+    pub bootstrap_secret_file: Option<PathBuf>,
+    /// File with an administrator's token; a new text in it replaces the token
+    #[arg(long, env = "ORCH_ADMIN_TOKEN_FILE", value_name = "FILE")]
+    pub admin_token_file: Option<PathBuf>,
     /// File with the keyring, which seals what the log must not show [default: keyring in the data
     /// directory]
     #[arg(long, env = "ORCH_KEY_FILE", value_name = "FILE")]
@@ -117,6 +145,13 @@ impl SecureFlags {
         servers: Vec<String>,
         names: Vec<String>,
     ) -> Result<Option<Config>, SettingsError> {
+        let bootstrap_secret = secret_file(
+            "--bootstrap-secret-file",
+            self.bootstrap_secret_file.as_deref(),
+            insecure,
+        )?;
+        let admin_token =
+            secret_file("--admin-token-file", self.admin_token_file.as_deref(), insecure)?;
         let Some(joins) = self.join.agent(insecure, servers)? else {
             return if self.accept_insecure { Err(SettingsError::InsecureTwice) } else { Ok(None) };
         };
@@ -128,11 +163,13 @@ impl SecureFlags {
         names.extend(self.tls_name.iter().filter(|name| !name.trim().is_empty()).cloned());
         names.sort();
         names.dedup();
-        Ok(Some(Config {
+        checked(Config {
+            bootstrap_secret,
+            admin_token,
             names,
             web: web.map(|(cert, key)| WebFiles { cert, key }),
             accept_insecure: self.accept_insecure,
             ..joins
-        }))
+        })
     }
 }

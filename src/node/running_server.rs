@@ -29,6 +29,7 @@ use crate::model::access::{MemberId, MemberRole};
 use crate::nats::NatsEndpoint;
 use crate::net::Listener;
 use crate::observe::metrics::Metrics;
+use crate::server::access::secret_files::SecretFilesController;
 use crate::server::access::trust::TrustController;
 use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
@@ -232,9 +233,22 @@ impl Server {
             history: history.clone(),
             proxies: proxy_reports.clone(),
         });
+        if let Some(security) = security.as_ref().filter(|one| one.config.has_secret_files()) {
+            supervisor.spawn(SecretFilesController {
+                consensus: consensus.clone(),
+                config: security.config.clone(),
+                connections: security.trust.connections.clone(),
+            });
+        }
         let admission = security.as_ref().map(|security| {
             let trust = security.trust.clone();
-            server::AdmissionService::service(consensus.clone(), trust.signer, trust.connections)
+            server::AdmissionService::service(
+                consensus.clone(),
+                trust.signer,
+                trust.connections,
+                security.config.clone(),
+                proxy_reports.clone(),
+            )
         });
         let range = part.server.network_range;
         let networks =

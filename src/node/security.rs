@@ -16,7 +16,7 @@ use crate::auth::identity::MemberIdentity;
 use crate::auth::keys::KeyStore;
 use crate::auth::members::{MemberConnections, MemberNet};
 use crate::auth::signer::Signer;
-use crate::auth::{agent, web};
+use crate::auth::{agent, secret_join, web};
 use crate::config::ServerPart;
 use crate::consensus::Consensus;
 use crate::env::Env;
@@ -126,7 +126,16 @@ pub(super) async fn join(
     let (dir, clock) = (dir.to_owned(), env.clock.clone());
     let credentials = agent::join_as(member, joins, &dir, &env.net, &clock).await?;
     let members = MemberNet::shared(env.net.clone(), credentials.clone(), false);
+    let rejoining = secret_join::rejoin_loop(
+        credentials.clone(),
+        joins.clone(),
+        dir.clone(),
+        env.net.clone(),
+        clock.clone(),
+    );
     let renewing = agent::renewal_loop(credentials, dir, members.clone(), servers, clock);
-    let renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
+    let renewing = AbortOnDropHandle::new(tokio::spawn(async move {
+        tokio::join!(biased; renewing, rejoining);
+    }));
     Ok((Env { members, ..env }, renewing))
 }

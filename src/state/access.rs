@@ -1,6 +1,8 @@
 //! Access to the cluster: its certificate authorities, join tokens, API tokens, and revoked
 //! certificates of members.
 
+pub mod declared;
+
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
@@ -84,6 +86,18 @@ pub enum AccessChange {
         /// Its name.
         name: TokenName,
     },
+    /// Admits a member that has proved a shared secret to the proposing server.
+    AdmitBySecret {
+        /// The member.
+        member: MemberId,
+        /// The digest of its public key.
+        key: Digest,
+    },
+    /// Replaces the token of `--admin-token-file`, unless this one was declared before.
+    DeclareToken {
+        /// The digest of its secret.
+        digest: Digest,
+    },
 }
 
 impl Change for AccessChange {
@@ -92,6 +106,9 @@ impl Change for AccessChange {
     }
 
     fn format(&self) -> u32 {
+        if matches!(self, Self::AdmitBySecret { .. } | Self::DeclareToken { .. }) {
+            return THIRD;
+        }
         let Self::CreateToken { token, .. } = self else { return SECOND };
         if token.allow.iter().any(|one| one.needs_third_format()) { THIRD } else { SECOND }
     }
@@ -113,6 +130,10 @@ pub struct AccessTable {
     join_tokens: OrdMap<Digest, JoinToken>,
     members: OrdMap<MemberId, Admission>,
     tokens: OrdMap<TokenName, Arc<ApiToken>>,
+    /// Oldest first.
+    secret_admissions: Vector<declared::SecretAdmission>,
+    /// The tokens of `--admin-token-file` so far, oldest first.
+    declared_tokens: Vector<Digest>,
     /// Derived from `tokens`.
     by_digest: OrdMap<Digest, TokenName>,
 }
@@ -124,6 +145,8 @@ pub(super) enum AccessRow {
     JoinToken(JoinToken),
     Member(MemberId, Admission),
     Token(Arc<ApiToken>),
+    SecretAdmission(declared::SecretAdmission),
+    DeclaredToken(Digest),
 }
 
 impl AccessTable {
@@ -263,7 +286,14 @@ impl Table for AccessTable {
         let members =
             members.map(|(member, admission)| AccessRow::Member(member.clone(), admission.clone()));
         let tokens = self.tokens.values().cloned().map(AccessRow::Token);
-        authorities.chain(join_tokens).chain(members).chain(tokens)
+        let admissions = self.secret_admissions.iter().cloned().map(AccessRow::SecretAdmission);
+        let declared = self.declared_tokens.iter().copied().map(AccessRow::DeclaredToken);
+        authorities
+            .chain(join_tokens)
+            .chain(members)
+            .chain(tokens)
+            .chain(admissions)
+            .chain(declared)
     }
 
     fn put_row(&mut self, row: AccessRow) {
@@ -276,6 +306,8 @@ impl Table for AccessTable {
                 self.members.insert(member, admission);
             }
             AccessRow::Token(token) => self.put_token(token),
+            AccessRow::SecretAdmission(entry) => self.secret_admissions.push_back(entry),
+            AccessRow::DeclaredToken(digest) => self.declared_tokens.push_back(digest),
         }
     }
 
@@ -283,6 +315,9 @@ impl Table for AccessTable {
     fn shift_times(&mut self, by: i64) {
         for authority in self.authorities.iter_mut() {
             shift_all(&mut Arc::make_mut(authority).trusted_until, by);
+        }
+        for entry in self.secret_admissions.iter_mut() {
+            shift_all([&mut entry.since], by);
         }
         change_each(&mut self.join_tokens, |token| {
             shift_all([&mut token.created_at, &mut token.expires_at], by);
@@ -307,6 +342,7 @@ impl Table for AccessTable {
         if from_other_cluster {
             for token in restored.tokens.values() {
                 let is_left = token.holder.is_some()
+                    || token.created_by == declared::TOKEN_CREATOR
                     || (now.format() >= THIRD && token.is_server_admin_token());
                 if !is_left && !self.tokens.contains_key(&token.name) {
                     self.put_token(token.clone());
@@ -389,6 +425,8 @@ impl ApplyContext<'_> {
                 Ok(Reply::Done)
             }
             AccessChange::Admit { token, member, key } => self.admit(token, member, *key),
+            AccessChange::AdmitBySecret { member, key } => self.admit_by_secret(member, *key),
+            AccessChange::DeclareToken { digest } => self.declare_token(*digest),
             AccessChange::AdmitOwn { member, issue } => {
                 if !self.state.access.has_admitted(member) {
                     let known = self.state.access.members.get(member).cloned().unwrap_or_default();

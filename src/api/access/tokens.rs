@@ -212,7 +212,11 @@ impl AuditDetails for AccessChange {
                 "old_trusted_until": Time(*until),
             }),
             Self::Revoke { member } => json!({ "member": member.to_string() }),
-            Self::FoundAuthority { .. } | Self::Admit { .. } | Self::AdmitOwn { .. } => Value::Null,
+            Self::FoundAuthority { .. }
+            | Self::Admit { .. }
+            | Self::AdmitOwn { .. }
+            | Self::AdmitBySecret { .. }
+            | Self::DeclareToken { .. } => Value::Null,
         }
     }
 }

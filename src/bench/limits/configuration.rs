@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::cluster::{PROJECT, StateBuilder, joined, named, parsed, project, spec, submit};
 use super::{Case, case};
-use crate::model::access::{Authority, MemberId, MemberRole};
+use crate::model::access::{Authority, Digest, MemberId, MemberRole};
 use crate::model::configuration::TemplateSource;
 use crate::model::constraint::Constraint;
 use crate::model::expose::{ExposeSpec, Mode};
@@ -98,6 +98,17 @@ pub(super) const CASES: &[Case] = &[
         let change = |action| project(ProjectChange::Name { name: name.clone(), action });
         cluster.apply([found_authority(), change(NameAction::Claim)]);
         vec![change(NameAction::Release)]
+    }),
+    case("admit by secret and declare a token beside 50,000 admissions", |cluster| {
+        let change = |change| Command::ChangeAccess(Box::new(change));
+        let admit = |number: usize| {
+            let member = MemberId { role: MemberRole::Agent, name: format!("pod{number}") };
+            change(AccessChange::AdmitBySecret { member, key: Digest([1; 32]) })
+        };
+        let count = cluster.size(crate::limits::SECRET_ADMISSIONS_KEPT);
+        cluster.apply([found_authority()]);
+        cluster.apply((0..count).map(admit));
+        vec![admit(count), change(AccessChange::DeclareToken { digest: Digest([1; 32]) })]
     }),
     case("512 paths of 1 KiB without a host name", |cluster| {
         cluster.apply([found_authority()]);

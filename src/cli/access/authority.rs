@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use reqwest::Method;
 
+use super::authority_fetch::{self, CaFetchArgs};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
@@ -24,6 +25,13 @@ pub(crate) struct CaArgs {
     verb: CaVerb,
 }
 
+impl CaArgs {
+    /// Whether the verb runs without the API, and so without the file of `ORCH_CACERT`.
+    pub(crate) fn is_offline(&self) -> bool {
+        matches!(self.verb, CaVerb::Fetch(_))
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum CaVerb {
     /// List the trusted authorities
@@ -32,6 +40,10 @@ enum CaVerb {
         #[arg(long)]
         pem: bool,
     },
+    /// Print the authorities' certificates, verified by the secret of agents
+    #[command(after_help = "Examples:
+  orch ca fetch --join s1:7401 --agent-secret-file agent.secret --out ca.pem")]
+    Fetch(CaFetchArgs),
     /// Replace the authority; servers and nodes get new certificates by themselves
     #[command(after_help = "Examples:
   orch ca rotate                  trust the old authority for 24 hours more
@@ -68,6 +80,7 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> Outcome {
                 cells
             })?;
         }
+        CaVerb::Fetch(args) => return authority_fetch::run(args, context).await,
         CaVerb::Rotate { keep } => {
             let request = RotateRequest { keep: keep.map(|keep| keep.to_string()) };
             let call = ApiCall::new(Method::POST, ["authorities", "rotate"]).json(&request)?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod authority;
+mod authority_fetch;
 pub(crate) mod contexts;
 pub(crate) mod issuer;
 pub(crate) mod login;

@@ -176,7 +176,9 @@ impl SetupPlan {
         let data_dir = flags.get_one::<PathBuf>("data_dir").cloned().unwrap_or_default();
         validate_for_unit(starter, &flags, &process, &data_dir)?;
         let token = token(&flags)?;
-        if token.is_none() && flags.contains_id("join") {
+        let is_server = starter == DaemonCommand::Server;
+        let secret = if is_server { "bootstrap_secret_file" } else { "agent_secret_file" };
+        if token.is_none() && !flags.contains_id(secret) && flags.contains_id("join") {
             return Err(Failure::usage("--join requires --token or --token-file")
                 .hint(format!("on a server's host: orch token join --role {name}")));
         }

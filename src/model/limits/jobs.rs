@@ -399,6 +399,14 @@ pub const AUTHORITY_MS: u64 = 20 * 365 * 24 * 60 * 60 * 1000;
 pub const CERTIFICATE_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Interval at which members renew their certificates, in milliseconds. Internal.
 pub const CERTIFICATE_RENEW_MS: u64 = 60 * 60 * 1000;
+/// Minimum characters of a shared secret, and of the token in `--admin-token-file`.
+pub const SHARED_SECRET_CHARS_MIN: usize = 16;
+/// Bytes of a file with shared secrets.
+pub const SHARED_SECRET_FILE_BYTES_MAX: usize = 4096;
+/// Admissions by a shared secret, above which the oldest without a node expire early. Internal.
+pub const SECRET_ADMISSIONS_KEPT: usize = 50_000;
+/// Earlier tokens of `--admin-token-file` that can't become valid again.
+pub const DECLARED_TOKENS_KEPT: usize = 1000;
 /// Bytes of a member's public key. Internal.
 pub const PUBLIC_KEY_BYTES_MAX: usize = 1024;
 /// TLS handshakes that one server answers at the same time.

@@ -5,20 +5,26 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 use crate::agents::service::from_propose;
+use crate::auth::config::Config;
 use crate::auth::identity::MemberIdentity;
 use crate::auth::join::JoinError;
 use crate::auth::members::{GrpcCaller, MemberConnections};
 use crate::auth::secret::digest;
+use crate::auth::secret_join::{authorities_reply, verify_admission};
+use crate::auth::shared_secret::{SharedSecret, secret_flag};
 use crate::auth::signer::Signer;
 use crate::consensus::{Consensus, Consistency};
 use crate::limits::PUBLIC_KEY_BYTES_MAX;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
+use crate::model::node::NodeState;
+use crate::proxy::service::ProxyReports;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::rpc::v1::admission_server::AdmissionServer;
 use crate::state::access::AccessChange;
-use crate::state::{Command, Reply};
+use crate::state::access::declared::name_in_use;
+use crate::state::{Command, Reply, State};
 
 /// Implements `orch.v1.Admission`.
 #[derive(Debug, Clone)]
@@ -26,6 +32,8 @@ pub struct AdmissionService {
     consensus: Consensus,
     signer: Arc<Signer>,
     connections: MemberConnections,
+    config: Config,
+    proxies: ProxyReports,
 }
 
 impl AdmissionService {
@@ -34,8 +42,44 @@ impl AdmissionService {
         consensus: Consensus,
         signer: Arc<Signer>,
         connections: MemberConnections,
+        config: Config,
+        proxies: ProxyReports,
     ) -> AdmissionServer<Self> {
-        AdmissionServer::new(Self { consensus, signer, connections })
+        AdmissionServer::new(Self { consensus, signer, connections, config, proxies })
+    }
+
+    /// A role, and the shared secret that admits it.
+    #[allow(clippy::result_large_err, reason = "tonic's type")]
+    fn secret_of(&self, role: &str) -> Result<(MemberRole, SharedSecret), Status> {
+        let role: MemberRole =
+            role.parse().map_err(|_| Status::invalid_argument("the role is not known"))?;
+        let flag = secret_flag(role);
+        match self.config.secret_of(role) {
+            Ok(Some(secret)) => Ok((role, secret)),
+            Ok(None) => Err(Status::failed_precondition(format!(
+                "{flag} is not set on the server; set it on all servers"
+            ))),
+            // The details are not for a caller that has proved nothing.
+            Err(_) => Err(Status::failed_precondition(format!(
+                "{flag} of the server is invalid; see the server's log"
+            ))),
+        }
+    }
+
+    /// Whether a member of this name is connected with a certificate.
+    async fn is_connected(&self, state: &State, member: &MemberId) -> bool {
+        // Members of a cluster that becomes secure have none yet.
+        if self.config.accept_insecure && !state.access().has_admitted(member) {
+            return false;
+        }
+        match member.role {
+            MemberRole::Server => {
+                let servers = self.consensus.servers().await;
+                servers.iter().any(|one| one.reachable && one.server.name.as_str() == member.name)
+            }
+            MemberRole::Agent => state.node_state_of(member) == Some(NodeState::Ready),
+            MemberRole::Proxy => self.proxies.all().iter().any(|one| one.name == member.name),
+        }
     }
 
     /// Signs a member's public key.
@@ -64,6 +108,11 @@ fn check_key(public_key: &[u8]) -> Result<(), Status> {
             "the public key has {got} bytes; the limit is {PUBLIC_KEY_BYTES_MAX}"
         ))),
     }
+}
+
+fn wrong_secret(role: MemberRole) -> Status {
+    let flag = secret_flag(role);
+    Status::permission_denied(format!("{flag} differs from the server's; use the same secret"))
 }
 
 /// The member behind a request. `gate` lets only members through.
@@ -118,6 +167,51 @@ impl v1::admission_server::Admission for AdmissionService {
             return Err(Status::internal("unexpected reply to an admission"));
         };
         tracing::info!(%member, issue, "admitted a new member");
+        self.sign(&request.public_key, &MemberIdentity { member, issue })
+    }
+
+    async fn authorities(
+        &self,
+        request: Request<v1::AuthoritiesRequest>,
+    ) -> Result<Response<v1::AuthoritiesReply>, Status> {
+        let request = request.into_inner();
+        let (role, secret) = self.secret_of(&request.role)?;
+        let own = self.signer.authorities().into_iter().map(|one| one.certificate.into()).collect();
+        let reply = authorities_reply(&secret, &request, own);
+        reply.map(Response::new).ok_or_else(|| wrong_secret(role))
+    }
+
+    async fn admit_by_secret(
+        &self,
+        request: Request<v1::AdmitBySecretRequest>,
+    ) -> Result<Response<v1::AdmitReply>, Status> {
+        let request = request.into_inner();
+        check_key(&request.public_key)?;
+        let (role, secret) = self.secret_of(&request.role)?;
+        if !verify_admission(&secret, &request, &self.signer.fingerprint()) {
+            return Err(wrong_secret(role));
+        }
+        let name = request.name.parse::<NodeName>();
+        let name = name.map_err(|error| Status::invalid_argument(format!("name: {error}")))?;
+        let member = MemberId { role, name: name.to_string() };
+        let key = digest(&request.public_key);
+        // A refused host retries, which is not worth entries of the log.
+        let view = self.consensus.read(Consistency::Linearizable).await;
+        let view = view.map_err(|error| Status::unavailable(error.to_string()))?;
+        if !view.state.access().has_admitted_key(&member, &key) {
+            if self.is_connected(&view.state, &member).await {
+                return Err(Status::already_exists(name_in_use(&member).message));
+            }
+            let checked = view.state.check_secret_admission(&member);
+            checked.map_err(|rejected| Status::failed_precondition(rejected.message))?;
+        }
+        let change = AccessChange::AdmitBySecret { member: member.clone(), key };
+        let command = Command::ChangeAccess(Box::new(change));
+        let committed = self.consensus.propose(command.into()).await.map_err(from_propose)?;
+        let Reply::Admitted { issue } = committed.reply else {
+            return Err(Status::internal("unexpected reply to an admission"));
+        };
+        tracing::info!(%member, issue, "admitted a new member by its shared secret");
         self.sign(&request.public_key, &MemberIdentity { member, issue })
     }
 

@@ -99,6 +99,8 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
             name: format!("t{name}").parse().unwrap()
         })),
         (0..3_u64).prop_map(found),
+        (0..3_u8, 0..2_u8).prop_map(|(node, key)| by_secret(&format!("n{node}"), key)),
+        (5..8_u8).prop_map(declare),
         (0..3_u64, 0..3_u64, 0..50_000_u64).prop_map(|(at, after, until)| {
             let (after, until) = (Timestamp(after), Timestamp(until));
             change(AccessChange::RotateAuthority { authority: authority(at), after, until })
@@ -379,4 +381,66 @@ fn the_bytes_of_access_are_pinned() {
     golden::golden("snapshot-access-v1.bin", &bytes_of(&state));
     let read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
     assert_eq!(bytes_of(&read), bytes_of(&state));
+}
+
+pub(super) fn by_secret(name: &str, key: u8) -> Command {
+    let member = member(MemberRole::Agent, name);
+    change(AccessChange::AdmitBySecret { member, key: Digest([key; 32]) })
+}
+
+pub(super) fn declare(secret: u8) -> Command {
+    change(AccessChange::DeclareToken { digest: Digest([secret; 32]) })
+}
+
+fn with_authority() -> State {
+    let mut state = State::default();
+    run(&mut state, [Command::RaiseFormat { format: crate::format::THIRD }, found(0)]);
+    state
+}
+
+#[test]
+fn a_secret_admits_a_used_name_unless_it_is_connected_or_revoked() {
+    let (mut state, n1) = (with_authority(), member(MemberRole::Agent, "n1"));
+    let key = |key| by_secret("n1", key);
+    let applied = run(&mut state, [key(1), key(2), register("n1"), key(2), key(3)]);
+    assert!(state.access().refuses(&n1, issue(&applied[0])));
+    assert_eq!(issue(&applied[1]), issue(&applied[3]));
+    assert!(message(&applied[4]).contains("is connected"));
+    let applied = run(&mut state, [change(AccessChange::Revoke { member: n1 }), key(2), key(3)]);
+    assert!(applied[1..].iter().all(|one| message(one).contains("was revoked")));
+}
+
+#[test]
+fn admissions_without_a_node_expire_but_revocations_do_not() {
+    let mut state = with_authority();
+    let [gone, live, revoked] = ["n1", "n2", "n3"].map(|name| member(MemberRole::Agent, name));
+    run(&mut state, ["n1", "n2", "n3"].map(|name| by_secret(name, 1)));
+    run(&mut state, [change(AccessChange::Revoke { member: revoked.clone() }), declare(1)]);
+    let bytes = bytes_of(&state);
+    super::golden::golden("snapshot-declared-v1.bin", &bytes);
+    let mut state = crate::snapshot::read(&mut bytes.as_slice()).unwrap();
+    assert!(state.access().has_admitted(&gone) && state.access().was_declared(&Digest([1; 32])));
+    run(&mut state, [register("n2")]);
+    let late = Stamp { index: 99, at: Timestamp(2 * crate::limits::CERTIFICATE_MS) };
+    issue(&state.apply(late, &by_secret("n4", 1).into()));
+    assert!(!state.access().has_admitted(&gone) && state.access().has_admitted(&live));
+    assert!(state.access().refuses(&revoked, 1));
+}
+
+#[test]
+fn a_declared_token_ends_the_previous_one_and_never_returns() {
+    use crate::table::Table as _;
+    let valid =
+        |state: &State| [1, 2, 3].map(|one| state.access().token_of(&Digest([one; 32])).is_some());
+    let mut state = with_authority();
+    run(&mut state, [declare(1), declare(2), declare(1)]);
+    assert_eq!(valid(&state), [false, true, false]);
+    let mut restored = state.clone();
+    let revoke = change(AccessChange::RevokeToken { name: "admin-declared".parse().unwrap() });
+    run(&mut state, [revoke, declare(2)]);
+    restored.access.merge_current(&state, true);
+    assert_eq!([valid(&state), valid(&restored)], [[false; 3]; 2]);
+    let other = change(AccessChange::CreateToken { token: token("ci", 4), replace: false });
+    assert!(message(&run(&mut state, [declare(3), other, declare(4)])[2]).contains("token ci"));
+    assert_eq!(valid(&state), [false, false, true]);
 }

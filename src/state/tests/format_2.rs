@@ -75,6 +75,8 @@ pub(super) fn later_commands() -> Vec<Command> {
     vec![
         Command::ChangeProject { project: "shop".parse().unwrap(), change },
         Command::ChangeRules(Box::new(PolicyChange::Put(vec![policy.into()]))),
+        super::access::by_secret("n1", 1),
+        super::access::declare(1),
         Command::ChangeRuns(Box::new(RunChange::Backfill {
             job: "web".parse().unwrap(),
             plan: Box::default(),

@@ -5,6 +5,7 @@ use orch::auth::claims::Claims;
 use orch::auth::jwt::{Jwt, KeySet};
 use orch::auth::keys;
 use orch::auth::oauth::{DeviceCodes, OauthError};
+use orch::auth::shared_secret::SharedSecret;
 use orch::model::role::{RoleRule, Subject};
 
 /// A text, and in further lines a key set, a keyring or a provider's answer. Nothing that a fuzzer makes
@@ -15,6 +16,10 @@ pub fn feed(data: &[u8]) {
     let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
     if let (Some(jwt), Ok(keys)) = (Jwt::parse(first), serde_json::from_str::<KeySet>(rest)) {
         assert!(!keys.has_signed(&jwt) || !jwt.is_for("orch"));
+    }
+    if let Ok(secret) = text.parse::<SharedSecret>() {
+        assert!(secret.verify(first, &[data], &secret.prove(first, &[data])));
+        assert!(!secret.verify(first, &[], data));
     }
     let mut shown =
         Vec::from_iter(OauthError::from_challenge(first).map(|error| error.to_string()));

@@ -1,0 +1,88 @@
+//! Follows a server's files with secrets: declares the token of `--admin-token-file`, and reports
+//! files that have become invalid.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::auth::config::Config;
+use crate::auth::members::MemberConnections;
+use crate::consensus::Consensus;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::state::Command;
+use crate::state::access::AccessChange;
+use crate::state::format::THIRD;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a new cluster may take to reach its format before that is reported.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which the metrics drop agents and proxies that are gone.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Only runs on a server with such files.
+#[derive(Debug)]
+pub struct SecretFilesController {
+    pub consensus: Consensus,
+    pub config: Config,
+    pub connections: MemberConnections,
+}
+
+impl Controller for SecretFilesController {
+    const NAME: &'static str = "secret-files";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        let mut views = self.consensus.views();
+        if views.wait_for(|view| view.state.access().signer().is_some()).await.is_err() {
+            return Ok(());
+        }
+        let raised = async { views.wait_for(|view| view.state.format() >= THIRD).await.is_ok() };
+        let _ = tokio::time::timeout(FORMAT_TIMEOUT, raised).await;
+        let (mut logged, mut pruned) = (None, Instant::now());
+        loop {
+            let declared = self.declare_token().await;
+            let warning = match self.config.check_secret_files().and(declared) {
+                Ok(warning) => {
+                    context.recovered();
+                    warning.map(str::to_owned)
+                }
+                Err(error) => {
+                    context.failed(&error);
+                    Some(error)
+                }
+            };
+            if warning != logged {
+                if let Some(warning) = &warning {
+                    tracing::warn!("{warning}");
+                }
+                logged = warning;
+            }
+            if self.config.agent_secret.is_some() && pruned.elapsed() >= PRUNE_INTERVAL {
+                let view = views.borrow().clone();
+                self.connections.retain_expiries(|one| view.state.node_state_of(one).is_some());
+                pruned = Instant::now();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl SecretFilesController {
+    /// Declares the file's token if it is new. Returns a warning if it is no longer valid.
+    async fn declare_token(&self) -> Result<Option<&'static str>, String> {
+        let Some(digest) = self.config.admin_token_digest()? else { return Ok(None) };
+        let view = self.consensus.views().borrow().clone();
+        let access = view.state.access();
+        if access.was_declared(&digest) {
+            return Ok(access.token_of(&digest).is_none().then_some(
+                "--admin-token-file: the token was revoked or replaced; for a valid one, write a \
+                 new secret into the file",
+            ));
+        }
+        let failed = |why: String| format!("--admin-token-file: {why}");
+        access.check_declared_token(&digest).map_err(|rejected| failed(rejected.message))?;
+        let command = Command::ChangeAccess(Box::new(AccessChange::DeclareToken { digest }));
+        self.consensus.propose(command.into()).await.map_err(|error| failed(error.to_string()))?;
+        Ok(None)
+    }
+}
