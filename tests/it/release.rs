@@ -68,8 +68,14 @@ fn the_compose_demo_comes_up_runs_a_job_survives_a_server_and_goes_down() {
     assert!(handed_out().exists());
     call(&script("image"), &[], &[]);
     let demo = Demo::up();
-    let api = format!("http://{}", demo.address.port(7400));
-    let orch = |arguments: &[&str]| orch_with(&[("ORCH_ADDR", &api)], arguments, b"");
+    let s1 = demo.compose(&["ps", "-q", "s1"]);
+    let authorities = wait_until("the cluster's authority", LONG, || {
+        docker(&["exec", s1.trim(), "/orch", "ca", "ls", "--pem"])
+    });
+    std::fs::write(demo.secret("ca.pem"), &authorities).unwrap();
+    let anonymous = Http::secure(demo.address.port(7400), &authorities, None);
+    assert_eq!(anonymous.get("/v1/nodes").status, 401);
+    let orch = |arguments: &[&str]| demo.orch(7400, arguments);
     wait_until("three servers and two nodes", LONG, || {
         let servers = orch(&["server", "ls", "-o", "json"]);
         let nodes = orch(&["node", "ls", "-o", "json"]);
@@ -93,14 +99,17 @@ fn the_compose_demo_comes_up_runs_a_job_survives_a_server_and_goes_down() {
         assert!(page.contains("hello from replica"), "{page}");
     }
     // One server fewer: the rest answers and the work runs.
-    let s1 = demo.compose(&["ps", "-q", "s1"]);
-    docker(&["kill", s1.trim()]).unwrap();
-    let other = format!("http://{}", demo.address.port(7410));
-    wait_until("another server to answer", LONG, || {
-        let output = orch_with(&[("ORCH_ADDR", &other)], &["ps", "hello", "-o", "json"], b"");
+    docker(&["rm", "--force", s1.trim()]).unwrap();
+    let lists_the_job = |port| {
+        let output = demo.orch(port, &["ps", "hello", "-o", "json"]);
         if output.code == 0 { Ok(()) } else { Err(output.to_string()) }
-    });
-    orch_with(&[("ORCH_ADDR", &other)], &["stop", "hello", "--purge"], b"").ok();
+    };
+    wait_until("another server to answer", LONG, || lists_the_job(7410));
+    // Without its volume, the first server returns to the same cluster.
+    docker(&["volume", "rm", &format!("{}_s1", demo.project)]).unwrap();
+    demo.compose(&["up", "-d", "s1"]);
+    wait_until("the emptied server to answer", LONG, || lists_the_job(7400));
+    orch(&["stop", "hello", "--purge"]).ok();
     wait_until("its containers to end", LONG, || {
         let left = containers_of(&[demo.address.to_string()], false);
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
@@ -115,6 +124,7 @@ struct Demo {
     project: String,
     address: LoopbackAddress,
     file: PathBuf,
+    directory: tempfile::TempDir,
 }
 
 impl Demo {
@@ -123,16 +133,41 @@ impl Demo {
             project: format!("orch-it-{}", std::process::id()),
             address: LoopbackAddress::next(),
             file: root().join("config/compose/docker-compose.yaml"),
+            directory: tempfile::tempdir().unwrap(),
         };
+        call(&script("demo-secrets"), &[("ORCH_DEMO_SECRETS", &demo.secrets())], &[]);
         demo.compose(&["up", "-d"]);
         demo
+    }
+
+    fn secrets(&self) -> String {
+        self.directory.path().join("secrets").display().to_string()
+    }
+
+    fn secret(&self, name: &str) -> String {
+        format!("{}/{name}", self.secrets())
+    }
+
+    /// The administrator's command line, against the server with this port.
+    fn orch(&self, port: u16, arguments: &[&str]) -> support::Output {
+        let address = format!("https://{}", self.address.port(port));
+        let (authorities, token) = (self.secret("ca.pem"), self.secret("admin"));
+        let environment = [
+            ("ORCH_ADDR", address.as_str()),
+            ("ORCH_CACERT", authorities.as_str()),
+            ("ORCH_TOKEN_FILE", token.as_str()),
+        ];
+        orch_with(&environment, arguments, b"")
     }
 
     fn compose(&self, arguments: &[&str]) -> String {
         let (address, file) = (self.address.to_string(), self.file.display().to_string());
         let mut all = vec!["-p", self.project.as_str(), "-f", file.as_str()];
         all.extend(arguments);
-        call("docker-compose", &[("ORCH_DEMO_IP", address.as_str())], &all)
+        let secrets = self.secrets();
+        let environment =
+            [("ORCH_DEMO_IP", address.as_str()), ("ORCH_DEMO_SECRETS", secrets.as_str())];
+        call("docker-compose", &environment, &all)
     }
 }
 
