@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use orch::auth::client::{self, Authorities};
 use orch::auth::secret::JoinSecret;
+use orch::auth::shared_secret::SecretFile;
 use orch::auth::store;
 use orch::model::access::MemberRole;
 use rustls::ClientConfig;
@@ -23,6 +24,8 @@ pub struct ClusterCredentials {
     pub tls: Arc<ClientConfig>,
     /// The secret of an API token.
     pub token: String,
+    /// In a declared cluster, agents use this instead of a join token.
+    pub agent_secret: Option<SecretFile>,
     joins: Arc<Mutex<BTreeMap<MemberRole, JoinSecret>>>,
 }
 
@@ -45,7 +48,7 @@ impl ClusterCredentials {
         let mut tls = client::config(Some(&authorities)).unwrap();
         tls.time_provider = Arc::new(VirtualTime);
         tls.resumption = rustls::client::Resumption::disabled();
-        Self { tls: Arc::new(tls), token: local.secret, joins: Arc::default() }
+        Self { tls: Arc::new(tls), token: local.secret, agent_secret: None, joins: Arc::default() }
     }
 
     /// The same with another API token.

@@ -110,7 +110,7 @@ pub struct Fleet {
     _dir: tempfile::TempDir,
 }
 
-/// Joins with the newest token until the cluster admits the agent, unless it has a certificate.
+/// Joins with the secret or the newest token until it is admitted, unless it has a certificate.
 async fn join(
     access: ClusterCredentials,
     config: &Config,
@@ -118,8 +118,15 @@ async fn join(
 ) -> (Env, AbortOnDropHandle<()>) {
     loop {
         let is_member = config.data_dir.join(CERTIFICATE).exists();
-        let token = (!is_member).then(|| access.join_token(MemberRole::Agent));
-        let joins = Security { token, servers: config.servers.clone(), ..Security::default() };
+        let agent_secret = access.agent_secret.clone();
+        let token =
+            (!is_member && agent_secret.is_none()).then(|| access.join_token(MemberRole::Agent));
+        let joins = Security {
+            token,
+            agent_secret,
+            servers: config.servers.clone(),
+            ..Security::default()
+        };
         match join_agent(&joins, config, env.clone()).await {
             Ok(joined) => return joined,
             // The token was rotated meanwhile, or the node's former machine is not lost yet.

@@ -44,6 +44,17 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// How long an agent may miss heartbeats before its node is lost.
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How servers become a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Setup {
+    /// In order, without certificates.
+    Insecure,
+    /// In order, with join tokens.
+    Tokens,
+    /// In any order, with `--expect` and shared secrets.
+    Declared,
+}
+
 /// One server, running or not.
 pub struct ServerHost {
     pub host: HostId,
@@ -51,7 +62,7 @@ pub struct ServerHost {
     /// Its current process.
     incarnation: Arc<Incarnation>,
     /// It must not be started: its disk is gone, and it is still a member.
-    absent: bool,
+    pub absent: bool,
     /// The newest format that it knows.
     format: u32,
     /// When it is restarted after stopping by itself, as a supervisor would do.
@@ -84,7 +95,9 @@ pub struct Cluster {
     invariants: Arc<Mutex<Invariants>>,
     /// The credentials of clients, once a cluster with certificates is bootstrapped.
     pub access: Option<ClusterCredentials>,
-    is_secure: bool,
+    setup: Setup,
+    /// The secrets of all servers of a declared cluster.
+    pub declared: Option<Security>,
     /// Whether any server has lost its disk.
     pub has_lost_disk: bool,
     /// Where servers keep their certificates, keyrings and the files of steps.
@@ -198,7 +211,7 @@ async fn serve(
 
 impl Cluster {
     /// So many servers, none of them running.
-    pub fn new(servers: usize, is_secure: bool, trace: Trace) -> Self {
+    pub fn new(servers: usize, setup: Setup, trace: Trace) -> Self {
         let mut kernel = Kernel::default();
         let hosts = (0..servers).map(|number| ServerHost {
             host: {
@@ -216,6 +229,7 @@ impl Cluster {
         let all: Vec<ServerHost> = hosts.collect();
         let start_counts = StartCounts::new(servers);
         let (damaged, invariants) = (None, Arc::default());
+        let dir = directory();
         Self {
             kernel,
             servers: all,
@@ -225,9 +239,10 @@ impl Cluster {
             format: FORMAT,
             invariants,
             access: None,
-            is_secure,
+            setup,
+            declared: (setup == Setup::Declared).then(|| super::declared::security(dir.path())),
             has_lost_disk: false,
-            dir: directory(),
+            dir,
         }
     }
 
@@ -236,7 +251,8 @@ impl Cluster {
         Client::new(self.kernel.env(host).net, self.access.clone())
     }
 
-    fn data_dir(&self, number: usize) -> PathBuf {
+    /// Where a server keeps its real files.
+    pub fn data_dir(&self, number: usize) -> PathBuf {
         self.dir.path().join(format!("s{}", number + 1))
     }
 
@@ -252,7 +268,7 @@ impl Cluster {
             self.until("the servers to be one cluster", Duration::from_secs(60), |cluster| {
                 cluster.servers[number].incarnation.consensus.get().is_some()
             });
-            if self.is_secure && number == 0 {
+            if self.setup == Setup::Tokens && number == 0 {
                 let dir = self.data_dir(number);
                 self.until("admin.token to be valid", Duration::from_secs(60), |cluster| {
                     cluster.read(|state| state.access().tokens().next().is_some())
@@ -281,7 +297,13 @@ impl Cluster {
         let dir = self.data_dir(number);
         std::fs::create_dir_all(&dir).unwrap();
         let mut part = part(number, dir.clone(), join.collect());
-        if self.is_secure {
+        if let Some(secrets) = &self.declared {
+            let servers: Vec<String> =
+                (0..count).map(|server| server_addr(server, RPC).to_string()).collect();
+            part.consensus.expect = Some(count);
+            part.consensus.join.clone_from(&servers);
+            part.security = Some(Security { servers, ..secrets.clone() });
+        } else if self.setup == Setup::Tokens {
             let token = &mut self.servers[number].token;
             if !dir.join("signer").exists() {
                 *token = self.access.as_ref().map(|access| access.join_token(MemberRole::Server));

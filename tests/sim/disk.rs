@@ -63,6 +63,11 @@ impl Disk {
         self.lock().identity.map_or(0, |identity| identity.server_id)
     }
 
+    /// The index of the last entry in its log.
+    pub fn last_index(&self) -> Option<u64> {
+        self.lock().entries.last().map(|entry| entry.log_id.index)
+    }
+
     /// Opens the storage of a starting server; `observer` sees each applied state.
     ///
     /// # Errors

@@ -14,6 +14,7 @@ mod agents;
 mod autoscale;
 mod random;
 mod cluster;
+mod declared;
 mod disk;
 mod ensemble;
 mod http;
@@ -250,6 +251,7 @@ impl TotalCounts {
             .into_iter()
             .chain(agents::EXPECTED)
             .chain(administrator::EXPECTED)
+            .chain(declared::EXPECTED)
             .chain(pipeline::EXPECTED)
             .chain(rare);
         expected.find(|what| self.0.get(*what).is_none_or(|count| *count == 0))

@@ -54,12 +54,16 @@ impl Operator {
         self.busy = Some(ReplacementPhase::Watching(number));
     }
 
-    /// Replaces a server.
+    /// Replaces a server. In a declared cluster, one without its disk removes its old self.
     pub fn replace(&mut self, cluster: &Cluster, number: usize) {
         let gone = Arc::<AtomicBool>::default();
-        let api = cluster.client(self.host);
-        let task = remove_server(api, cluster.servers.len(), number, gone.clone());
-        cluster.kernel.run_on(self.host, task);
+        if cluster.declared.is_some() && cluster.servers[number].absent {
+            gone.store(true, Ordering::Relaxed);
+        } else {
+            let api = cluster.client(self.host);
+            let task = remove_server(api, cluster.servers.len(), number, gone.clone());
+            cluster.kernel.run_on(self.host, task);
+        }
         self.busy = Some(ReplacementPhase::Removing(number, gone));
     }
 
@@ -107,6 +111,21 @@ impl Operator {
             }
         };
     }
+}
+
+/// Runs until every server is a voter, as seen from a host that is down so far.
+pub fn wait_for_voters(cluster: &mut Cluster, host: HostId, limit: Duration) {
+    cluster.kernel.start(host, async {});
+    let mut flags = Vec::new();
+    for (number, server) in cluster.servers.iter().enumerate() {
+        let (api, votes) = (cluster.client(host), Arc::<AtomicBool>::default());
+        flags.push(votes.clone());
+        cluster.kernel.run_on(host, wait_until_voter(api, number, server.disk.server_id(), votes));
+    }
+    cluster.until("all servers to be voters", limit, |_| {
+        flags.iter().all(|votes| votes.load(Ordering::Relaxed))
+    });
+    cluster.kernel.end(host, false);
 }
 
 /// Polls a new server until it has been a voter for a while.

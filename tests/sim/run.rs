@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::administrator::Administrator;
 use super::agents::Fleet;
 use super::autoscale;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Setup};
+use super::declared;
 use super::http::Client;
 use super::kernel::{HostId, SimContext, with_context};
 use super::migration::Migration;
@@ -32,6 +33,8 @@ use super::watchdog;
 
 /// One of so many seeds has certificates and tokens, the first one too.
 const SECURE_EVERY: u64 = 3;
+/// Every second one of those is declared.
+const DECLARED_EVERY: u64 = 2 * SECURE_EVERY;
 /// Clients of each kind.
 pub const CLIENTS: u64 = 4;
 /// Clients that follow the events.
@@ -154,9 +157,13 @@ pub fn seed(seed: u64, plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
     let trace = Trace::new(plan.live_trace);
     let _watched = watchdog::begin(seed, trace.clone());
     let subscriber = trace.subscriber(plan.with_raft);
-    let is_secure = seed % SECURE_EVERY == 1;
+    let setup = match (seed % DECLARED_EVERY, seed % SECURE_EVERY) {
+        (1, _) => Setup::Declared,
+        (_, 1) => Setup::Tokens,
+        _ => Setup::Insecure,
+    };
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        tracing::subscriber::with_default(subscriber, || storm_and_calm(is_secure, plan, &trace))
+        tracing::subscriber::with_default(subscriber, || storm_and_calm(setup, plan, &trace))
     }));
     ran.map_err(|panic| {
         let place = with_context(|scene| scene.panicked.take()).unwrap_or_default();
@@ -184,11 +191,16 @@ pub fn start_clients<C: Future<Output = ()> + Send + 'static>(
     hosts.collect()
 }
 
-fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutcome {
+fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome {
     let count = if below(4) == 0 { 5 } else { 3 };
-    let mut cluster = Cluster::new(count, is_secure, trace.clone());
-    super::topics::begin();
-    cluster.bootstrap();
+    let (mut cluster, foundings) = if setup == Setup::Declared {
+        declared::found(count, trace)
+    } else {
+        let mut cluster = Cluster::new(count, setup, trace.clone());
+        super::topics::begin();
+        cluster.bootstrap();
+        (cluster, BTreeMap::new())
+    };
     let access = cluster.access.clone();
     let history = History::default();
     let (lives, seen) = (cluster.start_counts.clone(), history.clone());
@@ -286,6 +298,7 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     counts.insert("syncs of sources", syncs);
     counts.extend(ledger.counts());
     counts.extend(happened);
+    counts.extend(foundings);
     counts.extend(moved);
     counts.extend(administered);
     counts.insert("streams resumed", received.resumed());
@@ -295,5 +308,8 @@ fn storm_and_calm(is_secure: bool, plan: &RunOptions, trace: &Trace) -> SeedOutc
     counts.insert("entries", cluster.invariants().entries);
     counts.insert("servers that stopped themselves", cluster.invariants().stopped.len() as u64);
     let counts = counts.into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
+    if setup == Setup::Declared {
+        declared::lose_majority(&mut cluster);
+    }
     SeedOutcome { counts, state }
 }

@@ -11,6 +11,7 @@ pub mod formats;
 mod images;
 mod jobs;
 mod leaders;
+mod one_cluster;
 mod replica_slots;
 mod availability;
 mod quotas;
@@ -26,6 +27,7 @@ use orch::state::State;
 use self::agreement::Agreement;
 use self::jobs::JobHistory;
 use self::leaders::Leaders;
+use self::one_cluster::OneCluster;
 use self::zk_import::ImportChecker;
 use super::ensemble::Ensemble;
 use super::machine::SimTask;
@@ -35,6 +37,7 @@ use super::notifications::FiredAlerts;
 #[derive(Default)]
 pub struct Invariants {
     leaders: Leaders,
+    one_cluster: OneCluster,
     agreement: Agreement,
     import: ImportChecker,
     jobs: JobHistory,
@@ -55,6 +58,7 @@ impl Invariants {
 
     /// A server has applied an entry.
     pub fn applied(&mut self, server: usize, index: u64, state: &State) {
+        self.one_cluster.applied(server, state.cluster_id());
         if self.agreement.applied(server, index, state) {
             self.entries += 1;
             znodes::check(index, state);
