@@ -20,6 +20,7 @@ mod consensus;
 mod console;
 mod control_characters;
 mod cron;
+mod declared;
 mod dependencies;
 mod deploy;
 mod dev;

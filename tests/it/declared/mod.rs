@@ -1,0 +1,6 @@
+//! Declared clusters: one configuration for all servers, shared secrets, and workers that come and
+//! go.
+
+mod drain;
+mod founding;
+mod secrets;
