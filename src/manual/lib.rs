@@ -31,6 +31,7 @@ pub const PAGES: &[Page] = pages![
     "start"
     "console"
     "install"
+    "declared"
     "hosts"
     "security"
     "access"
