@@ -129,10 +129,12 @@ pub struct Kernel {
 impl Kernel {
     /// A host that is not running yet.
     pub fn host(&mut self, name: &str, ip: [u8; 4]) -> HostId {
+        let clock = Arc::<HostClock>::default();
+        clock.elapsed_ms.store(self.now.as_millis() as u64, Ordering::Relaxed);
         self.hosts.push(Host {
             name: name.to_owned(),
             ip: Ipv4Addr::from(ip).into(),
-            clock: Arc::default(),
+            clock,
             process: None,
             paused: Duration::ZERO,
             is_paused: false,
