@@ -76,7 +76,7 @@ eventually() {
   local output end=$((SECONDS + TIMEOUT))
   until output=$(trap - ERR && "$@" 2>&1); do
     [ "$SECONDS" -lt "$end" ] || fail "line ${BASH_LINENO[0]}: timed out waiting for: $*" "$output"
-    sleep 0.1
+    sleep "${POLL_INTERVAL:-0.1}"
   done
 }
 
