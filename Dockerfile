@@ -1,5 +1,6 @@
-# An image with the static binary and nothing else. Build it with scripts/image.
-FROM scratch
+# Two images: `orch` has the static binary and nothing else, `worker` adds a shell. Build them with
+# scripts/image.
+FROM scratch AS orch
 LABEL org.opencontainers.image.title="orch" \
       org.opencontainers.image.description="Schedules containers and processes on Linux hosts" \
       org.opencontainers.image.licenses="Apache-2.0"
@@ -12,3 +13,8 @@ USER 65534:65534
 EXPOSE 7400 7401
 ENTRYPOINT ["/orch"]
 CMD ["--help"]
+
+# For agents that run tasks as processes in their own container.
+FROM orch AS worker
+COPY worker /
+ENV PATH=/usr/local/bin:/usr/bin:/bin ORCH_RUNTIME=process

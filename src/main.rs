@@ -31,6 +31,12 @@ fn main() -> ExitCode {
         let code = orch::agent::process::copy(action, Path::new(root), Path::new(path));
         return ExitCode::from(code);
     }
+    if std::process::id() == 1
+        && words.get(1).is_some_and(|command| command == "agent")
+        && let Some(code) = orch::agent::process::init(&words)
+    {
+        return ExitCode::from(u8::try_from(code).unwrap_or(1));
+    }
     #[cfg(debug_assertions)]
     orch::fault::arm();
     let backends = orch::cli::Backends {

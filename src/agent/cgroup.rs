@@ -4,6 +4,7 @@
 //! proportion to their reservations. A group is named by its path below the root, or below each
 //! controller.
 
+pub(super) mod container;
 pub(super) mod memory;
 pub(super) mod systemd;
 

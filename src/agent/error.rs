@@ -31,6 +31,9 @@ pub enum AgentError {
          socket with --docker-socket, or use --runtime process"
     )]
     NoEngine(String),
+    /// No server confirmed the end of `--drain-on-stop`.
+    #[error("node {node} was not removed ({why}); once it is lost, run: orch node remove {node}")]
+    NotRemoved { node: String, why: String },
     /// A setting is not valid.
     #[error("{0}")]
     Config(String),

@@ -13,6 +13,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use super::cleanup::{self, GarbageCollector};
 use super::converge::{self, Action, AllocReconciler, CheckKind};
 use super::docker::{self, EngineFacts};
+use super::drain::SelfDrain;
 use super::error::AgentError;
 use super::event::Event;
 use super::journal::AllocJournal;
@@ -81,11 +82,11 @@ const SHUTDOWN_MARGIN: Duration = Duration::from_secs(20);
 /// If the data directory can't be used, or `--runtime docker` is set and the engine does not
 /// answer.
 pub async fn run(config: Config, env: Env, stop: CancellationToken) -> Result<(), AgentError> {
-    run_reloading(watch::channel(config).1, env, stop).await
+    run_reloading(watch::channel(config).1, env, stop, CancellationToken::new()).await
 }
 
 /// Like [`run`]. On a reload, applies the settings that describe the node, and those for log
-/// retention.
+/// retention. Cancels `registered` once a leader has registered the node.
 ///
 /// # Errors
 /// As [`run`].
@@ -93,11 +94,12 @@ pub async fn run_reloading(
     mut settings: watch::Receiver<Config>,
     env: Env,
     stop: CancellationToken,
+    registered: CancellationToken,
 ) -> Result<(), AgentError> {
     let mut config = settings.borrow_and_update().clone();
     service_dns::add_address(&mut config).await;
     let runtimes = Runtimes::detect(&config, &env).await?;
-    run_agent(config, env, stop, runtimes, Some(settings)).await
+    run_agent(config, env, stop, runtimes, Some(settings), registered).await
 }
 
 /// Like [`run`], with given runtimes.
@@ -110,7 +112,7 @@ pub async fn run_with(
     stop: CancellationToken,
     runtimes: Runtimes,
 ) -> Result<(), AgentError> {
-    run_agent(config, env, stop, runtimes, None).await
+    run_agent(config, env, stop, runtimes, None, CancellationToken::new()).await
 }
 
 /// Stops and removes the tasks of an agent that had [`Config::stop_work_on_exit`] and was killed.
@@ -136,6 +138,7 @@ async fn run_agent(
     stop: CancellationToken,
     runtimes: Runtimes,
     settings: Option<watch::Receiver<Config>>,
+    registered: CancellationToken,
 ) -> Result<(), AgentError> {
     let clock = env.clock.clone();
     facts::validate_config(&config)?;
@@ -186,7 +189,7 @@ async fn run_agent(
         let keep = async move { monitor.run_docker(first, settings).await };
         tracker.spawn(until_cancelled(down.clone(), keep));
     }
-    let usage = runtimes.is_real_host.then(|| facts::HostUsage::new(store.dir()));
+    let usage = runtimes.is_real_host.then(|| facts::HostUsage::new(&config));
     let output = runtimes
         .is_real_host
         .then(|| TaskLogStore::start(store.dir().join("output"), clock.clone()));
@@ -195,6 +198,7 @@ async fn run_agent(
     if let Some(output) = &output {
         tracker.spawn(until_cancelled(down.clone(), output.clone().run(events.clone())));
     }
+    let agent_id = identity.agent_id;
     let mut leader_link = link::LeaderLink::new(
         &config,
         identity,
@@ -205,6 +209,8 @@ async fn run_agent(
         (usage, output.clone()),
     );
     leader_link.network = network;
+    leader_link.registered = registered;
+    let mut drain = SelfDrain::new(&config, agent_id, &env, leader_link.known_servers());
     if let Some(follower) = follower.clone().filter(|_| !stop.is_cancelled()) {
         tracker.spawn(until_cancelled(down.clone(), follower.run(leader_link.known_servers())));
     }
@@ -256,7 +262,7 @@ async fn run_agent(
         spec,
         dns,
         output,
-        events,
+        events: events.clone(),
         to_link,
         runtimes: BTreeMap::new(),
         steps,
@@ -289,7 +295,12 @@ async fn run_agent(
         shutdown_deadline: None,
         config,
     };
-    event_loop.run(inbox, stop, leader_link).await;
+    let drained = CancellationToken::new();
+    let draining = async {
+        drain.run(&stop, &events).await;
+        drained.cancel();
+    };
+    tokio::join!(draining, event_loop.run(inbox, drained.clone(), leader_link));
     down.cancel();
     drop(runtimes.service_dns);
     tracker.close();
@@ -297,7 +308,7 @@ async fn run_agent(
     if let Some(follower) = to_uninstall {
         follower.uninstall().await;
     }
-    Ok(())
+    drain.finish().await
 }
 
 async fn until_cancelled(down: CancellationToken, work: impl Future<Output = ()>) {
@@ -387,7 +398,7 @@ impl EventLoop {
                                 None => break,
                             },
                             () = stop.cancelled(), if self.shutdown_deadline.is_none() => {
-                                if !self.config.stop_work_on_exit {
+                                if !self.config.stop_work_on_exit && self.config.drain_on_stop.is_none() {
                                     break;
                                 }
                                 self.stop_all().await;
@@ -447,7 +458,9 @@ impl EventLoop {
         let owner = self.owner.borrow().clone();
         if let (Some(owner), Some(docker)) = (owner, self.runtimes.get("docker").cloned()) {
             let _ = docker.list(&owner).await;
-            let _ = cleanup::remove_all_volumes(&*docker, &owner).await;
+            if self.config.stop_work_on_exit {
+                let _ = cleanup::remove_all_volumes(&*docker, &owner).await;
+            }
         }
         let _ = self.to_link.send(ToLink::Goodbye).await;
         let _ = tokio::time::timeout(Duration::from_secs(2), leader_link).await;

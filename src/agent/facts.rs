@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use super::cgroup::container::ContainerGroup;
 use super::docker::EngineFacts;
 use super::error::AgentError;
 use crate::limits::{MAP_KEY_BYTES_MAX, NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX, NODE_TEXT_CHARS_MAX};
@@ -104,9 +106,12 @@ fn attributes(config: &Config) -> BTreeMap<String, String> {
 
 fn resources(config: &Config) -> Resources {
     let (own, overrides) = (&config.reserved, &config.resources);
+    let container = ContainerGroup::of(config);
+    let cpu_limit = container.as_ref().and_then(ContainerGroup::cpu_limit);
+    let memory_limit = container.as_ref().and_then(ContainerGroup::memory_limit);
     let detected = Resources {
-        cpu_milli: u64::try_from(cores()).unwrap_or(1).saturating_mul(1000),
-        memory: memory_info().0,
+        cpu_milli: cpu_milli(cpu_limit),
+        memory: memory_info().0.min(memory_limit.unwrap_or(u64::MAX)),
         disk: disk(&config.data_dir).map_or(0, |(total, _)| total),
         gpu: gpus(Path::new("/dev")),
     };
@@ -126,6 +131,14 @@ pub(super) fn recount_gpus(config: &Config, offered: &mut Resources) -> bool {
     let more = now > offered.gpu;
     offered.gpu = offered.gpu.max(now);
     more
+}
+
+/// Thousandths of a core. [`cores`] rounds a limit to whole cores.
+fn cpu_milli(limit: Option<u64>) -> u64 {
+    match (limit, rustix::thread::sched_getaffinity(None)) {
+        (Some(limit), Ok(cpus)) => limit.min(u64::from(cpus.count()) * 1000),
+        _ => u64::try_from(cores()).unwrap_or(1).saturating_mul(1000),
+    }
 }
 
 fn cores() -> usize {
@@ -167,11 +180,28 @@ pub(super) struct HostUsage {
     data_dir: PathBuf,
     /// Busy and total CPU time so far, in ticks.
     ticks: (u64, u64),
+    container: Option<ContainerGroup>,
+    /// The container's CPU time at the last call.
+    container_time: Option<(Instant, Duration)>,
 }
 
 impl HostUsage {
-    pub(super) fn new(data_dir: &Path) -> Self {
-        Self { data_dir: data_dir.to_owned(), ticks: ticks() }
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            ticks: ticks(),
+            container: ContainerGroup::of(config),
+            container_time: None,
+        }
+    }
+
+    /// The cores that a container with a CPU limit has used since the last call.
+    fn container_cpu(&mut self) -> Option<f64> {
+        let time = self.container.as_ref()?.cpu_time()?;
+        let before = self.container_time.replace((Instant::now(), time));
+        Some(before.map_or(0.0, |(at, before)| {
+            time.saturating_sub(before).as_secs_f64() / at.elapsed().as_secs_f64().max(0.001)
+        }))
     }
 
     /// The usage since the last call; `cpu_used` is in cores.
@@ -181,10 +211,12 @@ impl HostUsage {
         let busy = self.ticks.0.saturating_sub(before.0) as f64;
         let all = self.ticks.1.saturating_sub(before.1) as f64;
         let (disk_total, disk_free) = disk(&self.data_dir).unwrap_or_default();
+        let host_cpu = if all > 0.0 { busy / all * cores() as f64 } else { 0.0 };
+        let container_memory = self.container.as_ref().and_then(ContainerGroup::memory_used);
         NodeStats {
-            memory_used: total.saturating_sub(available),
+            memory_used: container_memory.unwrap_or(total.saturating_sub(available)),
             disk_used: disk_total.saturating_sub(disk_free),
-            cpu_used: if all > 0.0 { busy / all * cores() as f64 } else { 0.0 },
+            cpu_used: self.container_cpu().unwrap_or(host_cpu),
             containers_running: running,
             ..NodeStats::default()
         }
@@ -215,7 +247,7 @@ mod tests {
         for key in ["os", "arch", "kernel", "hostname", "cpus"] {
             assert!(spec.attributes.get(key).is_some_and(|value| !value.is_empty()), "{key}");
         }
-        let stats = HostUsage::new(Path::new("/tmp")).stats(3);
+        let stats = HostUsage::new(&config).stats(3);
         assert!(stats.memory_used > 0 && stats.containers_running == 3);
     }
 

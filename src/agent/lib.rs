@@ -20,6 +20,7 @@ mod cleanup;
 mod config_files;
 mod converge;
 mod docker;
+mod drain;
 mod recovery;
 mod engine_access;
 mod error;

@@ -167,6 +167,8 @@ pub(super) struct LeaderLink {
     sessions: Arc<Semaphore>,
     /// For sessions, and for the range that the leader names.
     pub(super) network: ClusterNetwork,
+    /// Cancelled at the first registration.
+    pub(super) registered: CancellationToken,
     /// Publishes all known servers to other components.
     known_servers: watch::Sender<Vec<String>>,
     members: watch::Sender<Vec<String>>,
@@ -200,6 +202,7 @@ impl LeaderLink {
             last_contact: None,
             goodbye: false,
             network: ClusterNetwork::default(),
+            registered: CancellationToken::new(),
             running: 0,
             starts: Vec::new(),
             allocs: Vec::new(),
@@ -390,6 +393,7 @@ impl LeaderLink {
         };
         let owner = TaskOwner { cluster_id: first.cluster_id, node: self.name.clone() };
         tracing::info!(server = address, term = first.term, "node registered with the leader");
+        self.registered.cancel();
         let mut line = LeaderStream {
             client,
             to_leader,
@@ -464,7 +468,7 @@ impl LeaderLink {
     }
 }
 
-async fn connect(net: &SharedNet, address: &str) -> Result<Channel, String> {
+pub(super) async fn connect(net: &SharedNet, address: &str) -> Result<Channel, String> {
     MemberClient::new(net, CONNECT_TIMEOUT)
         .connect(address)
         .await

@@ -13,7 +13,7 @@ use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
 use super::nats_flags::NatsFlags;
 use super::network_flags::NetworkFlags;
-use super::proxy_flags::HostedProxyFlags;
+use super::proxy_flags::{HostedProxyFlags, timeout};
 use super::secure_flags::{JoinFlags, SecureFlags};
 use super::trace_flags::TraceFlags;
 use super::zk_flags::ZkFlags;
@@ -144,6 +144,12 @@ pub struct AgentFlags {
     #[arg(long, env = "ORCH_INSECURE", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub insecure: bool,
+    /// On SIGTERM, drain this node with this deadline, and remove it [default: tasks keep running]
+    #[arg(long, env = "ORCH_DRAIN_ON_STOP", value_name = "TIME", value_parser = timeout)]
+    pub drain_on_stop: Option<Millis>,
+    /// Address to listen on for /healthz and /readyz, without TLS [default: none]
+    #[arg(long, env = "ORCH_HEALTH_ADDR", value_name = "IP:PORT")]
+    pub health_addr: Option<SocketAddr>,
     /// Its own log.
     #[command(flatten)]
     pub log: LogFlags,
@@ -431,6 +437,7 @@ impl NodeFlags {
             image_gc_threshold: self.image_gc_threshold,
             legacy_domain: self.legacy_domain.clone().unwrap_or_default(),
             stop_work_on_exit: false,
+            drain_on_stop: None,
             insecure: false,
         }
     }
@@ -453,6 +460,8 @@ pub struct ProcessConfig {
     pub joins: Option<auth::config::Config>,
     /// The proxy, if any.
     pub proxy: Option<ProxyPart>,
+    /// Where an agent or proxy answers probes.
+    pub health_addr: Option<SocketAddr>,
 }
 
 /// Configuration of a proxy.
@@ -577,7 +586,7 @@ impl ServerFlags {
             acme,
         };
         let agent = agent.map(|agent| agent::Config { insecure: self.insecure, ..agent });
-        Ok(ProcessConfig { server: Some(server), agent, joins: None, proxy })
+        Ok(ProcessConfig { server: Some(server), agent, joins: None, proxy, health_addr: None })
     }
 }
 
@@ -635,7 +644,14 @@ impl AgentFlags {
         let proxy = self.node.proxy.part(&name.0, &self.data_dir, servers.clone(), proxy_joins)?;
         let mut agent = self.node.config(name, self.data_dir.clone(), servers, false);
         agent.insecure = self.insecure;
-        Ok(ProcessConfig { server: None, agent: Some(agent), joins, proxy })
+        agent.drain_on_stop = self.drain_on_stop;
+        Ok(ProcessConfig {
+            server: None,
+            agent: Some(agent),
+            joins,
+            proxy,
+            health_addr: self.health_addr,
+        })
     }
 }
 
@@ -698,6 +714,12 @@ impl DevFlags {
             audit: Default::default(),
             allow_upgrade: false,
         };
-        Ok(ProcessConfig { server: Some(server), agent: Some(agent), joins: None, proxy })
+        Ok(ProcessConfig {
+            server: Some(server),
+            agent: Some(agent),
+            joins: None,
+            proxy,
+            health_addr: None,
+        })
     }
 }

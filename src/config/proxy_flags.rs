@@ -1,6 +1,6 @@
 //! Settings of proxies.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -40,6 +40,9 @@ pub struct ProxyFlags {
     #[arg(long, env = "ORCH_INSECURE", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub insecure: bool,
+    /// Address to listen on for /healthz and /readyz, without TLS [default: none]
+    #[arg(long, env = "ORCH_HEALTH_ADDR", value_name = "IP:PORT")]
+    pub health_addr: Option<SocketAddr>,
     /// Its own log.
     #[command(flatten)]
     pub log: LogFlags,
@@ -100,7 +103,7 @@ pub struct BalancerFlags {
     pub proxy_drain_timeout: Millis,
 }
 
-fn timeout(text: &str) -> Result<Millis, String> {
+pub(super) fn timeout(text: &str) -> Result<Millis, String> {
     let time = text.parse::<Millis>().map_err(|error| error.to_string())?;
     let is_valid = (Millis(100)..=Millis::from_secs(24 * 60 * 60)).contains(&time);
     if is_valid { Ok(time) } else { Err("must be 100ms to 24h".to_owned()) }
@@ -159,7 +162,13 @@ impl ProxyFlags {
         let name: NodeName = own_name(self.name.clone())?;
         let config = self.balancer.config(name, self.data_dir.clone())?;
         let proxy = Some(ProxyPart { config, servers, joins });
-        Ok(ProcessConfig { server: None, agent: None, joins: None, proxy })
+        Ok(ProcessConfig {
+            server: None,
+            agent: None,
+            joins: None,
+            proxy,
+            health_addr: self.health_addr,
+        })
     }
 }
 

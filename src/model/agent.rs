@@ -70,6 +70,8 @@ pub struct Config {
     /// Stops and removes all tasks on exit, and leaves the cluster: for temporary clusters.
     /// Otherwise tasks keep running without the agent.
     pub stop_work_on_exit: bool,
+    /// Drains the node with this deadline before the agent exits, and then has it removed.
+    pub drain_on_stop: Option<Millis>,
 }
 
 impl Config {
@@ -115,6 +117,7 @@ impl Config {
             image_gc_threshold: Self::IMAGE_GC_THRESHOLD,
             legacy_domain: LegacyDomain::default(),
             stop_work_on_exit: false,
+            drain_on_stop: None,
         }
     }
 }

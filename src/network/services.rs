@@ -267,6 +267,11 @@ impl ChangeFeed {
 }
 
 impl Services {
+    /// Whether the copy has data from a server.
+    pub fn is_populated(&self) -> bool {
+        self.read().is_populated()
+    }
+
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, ServiceCatalog> {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }

@@ -22,6 +22,7 @@ mod audit;
 mod audit_export;
 mod error;
 mod expiries;
+mod health;
 mod measurements;
 mod parts;
 mod process;

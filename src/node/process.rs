@@ -6,6 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::error::NodeError;
+use super::health::{self, Readiness};
 use super::proxy::{RunningProxy, member};
 use super::running_server::Server;
 use super::security;
@@ -37,6 +38,8 @@ async fn run_parts(
     started: impl FnOnce(),
 ) -> Result<(), NodeError> {
     let (process, stop) = (settings.borrow_and_update().clone(), signals.graceful.clone());
+    let readiness = Readiness::new(&process, &stop);
+    let _probes = health::serve(process.health_addr, readiness.clone()).await?;
     let env = Env::machine();
     let metrics = Metrics::new()?;
     let server = match process.server {
@@ -63,6 +66,9 @@ async fn run_parts(
         }
         None => None,
     };
+    if let Some(proxy) = &proxy {
+        let _ = readiness.services.set(proxy.services.clone());
+    }
     let env = match &server {
         Some(server) => server.hosted_env(MemberRole::Agent, &env),
         None => env,
@@ -78,23 +84,33 @@ async fn run_parts(
         },
         _ => (env, None),
     };
+    let drains = process.agent.as_ref().is_some_and(|config| config.drain_on_stop.is_some());
     let agent_stop = CancellationToken::new();
     let of_agent = process.agent.map(|mut config| {
         config.network.proxy |= proxy.is_some();
         watch::Sender::new(config)
     });
     let mut agent = of_agent.as_ref().map(|config| {
-        tokio::spawn(agent::run_reloading(config.subscribe(), env, agent_stop.clone()))
+        let registered = readiness.registered.clone();
+        tokio::spawn(agent::run_reloading(config.subscribe(), env, agent_stop.clone(), registered))
     });
     let rates = server.as_ref().map(|server| server.rates.clone());
     let _reloading = AbortOnDropHandle::new(tokio::spawn(reload(settings, rates, of_agent)));
     started();
 
-    let ended = tokio::select! {
+    let mut ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
         ended = wait_agent(&mut agent) => Err(ended),
         ended = wait_server(server.as_ref()) => Err(ended),
     };
+    // The proxy serves until the node is empty.
+    if let Some(agent) = agent.take_if(|_| drains && ended.is_ok()) {
+        agent_stop.cancel();
+        ended = match agent.await {
+            Ok(drained) => drained.map_err(NodeError::from),
+            Err(_) => Err(NodeError::Ended("the agent")),
+        };
+    }
     if let Some(proxy) = proxy {
         proxy.stop().await;
     }

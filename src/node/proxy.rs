@@ -40,6 +40,7 @@ pub(super) fn member(config: &Config) -> MemberId {
 /// A proxy; its helpers end when it is dropped.
 pub(super) struct RunningProxy {
     proxy: Proxy,
+    pub(super) services: Services,
     _end: DropGuard,
     _renewing: Option<AbortOnDropHandle<()>>,
 }
@@ -93,7 +94,7 @@ impl RunningProxy {
         };
         tokio::spawn(follow(source, services.clone(), end.clone()));
         tokio::spawn(cluster.clone().follow(certificates.clone(), end.clone()));
-        let proxy = Proxy::start(config.clone(), services, certificates, &env);
+        let proxy = Proxy::start(config.clone(), services.clone(), certificates, &env);
         let checks = cluster.clone().report_checks(proxy.clone());
         tokio::spawn(end.clone().run_until_cancelled_owned(checks));
         let (name, log) = (config.name.to_string(), proxy.access_log());
@@ -111,7 +112,7 @@ impl RunningProxy {
             tokio::join!(reporter.report(), measuring);
         };
         tokio::spawn(end.clone().run_until_cancelled_owned(reporting));
-        Ok(Self { proxy, _end: end.drop_guard(), _renewing: renewing })
+        Ok(Self { proxy, services, _end: end.drop_guard(), _renewing: renewing })
     }
 
     /// Waits a while for forwarded traffic to finish.

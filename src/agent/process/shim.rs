@@ -251,7 +251,7 @@ fn wait_for(child: i32) -> Option<WaitStatus> {
     }
 }
 
-fn code(status: Option<WaitStatus>) -> i32 {
+pub(super) fn code(status: Option<WaitStatus>) -> i32 {
     let status = status.map(|status| (status.exit_status(), status.terminating_signal()));
     match status {
         Some((Some(code), _)) => code,

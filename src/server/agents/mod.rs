@@ -5,6 +5,7 @@
 pub(crate) mod dispatch;
 pub(crate) mod hub;
 pub(crate) mod images;
+pub(crate) mod leave;
 pub(crate) mod removable;
 pub(crate) mod service;
 pub(crate) mod sessions;

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{HubEvent, LastHeartbeat, RegisteredAgent};
 use super::stream::{self, AgentReader};
-use super::{removable, sessions, validate};
+use super::{leave, removable, sessions, validate};
 use crate::auth::members::GrpcCaller;
 use crate::consensus::{Consistency, Leadership, ProposeError};
 use crate::handle::Inner;
@@ -233,6 +233,14 @@ impl v1::agents_server::Agents for AgentService {
         }
         let reply = consensus.env().offload.run(move || removable::select(&state, request));
         reply.await.map(Response::new).map_err(|_| stopping())
+    }
+
+    async fn leave(
+        &self,
+        request: Request<v1::LeaveRequest>,
+    ) -> Result<Response<v1::LeaveReply>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        leave::handle(&self.inner.consensus, caller, request.into_inner()).await.map(Response::new)
     }
 
     type RelayStream = Answers<v1::SessionFrame>;

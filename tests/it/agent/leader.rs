@@ -240,6 +240,13 @@ type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>
 
 #[tonic::async_trait]
 impl Agents for Service {
+    async fn leave(
+        &self,
+        _: Request<orch::rpc::v1::LeaveRequest>,
+    ) -> Result<Response<orch::rpc::v1::LeaveReply>, Status> {
+        Err(Status::unimplemented("this leader drains no node"))
+    }
+
     async fn removable(
         &self,
         _: Request<orch::rpc::v1::RemovableRequest>,
