@@ -173,6 +173,9 @@ pub(super) async fn read_readiness(
         Ok(Ok(_)) if context.consensus.is_raising_format_alone() => {
             Err(Problem::unavailable("no_leader", "the server is still setting up its cluster"))
         }
+        Ok(Ok(_)) if !context.consensus.is_full_member() => {
+            Err(Problem::unavailable("no_leader", "the server is still joining its cluster"))
+        }
         Ok(read) => read.map(|_| "ready\n"),
         Err(_) => Err(Problem::unavailable(
             "no_leader",

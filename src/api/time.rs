@@ -53,7 +53,7 @@ impl ClockSkew {
     }
 }
 
-/// Warnings about wrong clocks, with the remedies.
+/// Warnings about wrong clocks and a wrong number of servers, with the remedies.
 pub(super) fn warnings(
     context: &Context,
     state: &ClusterState,
@@ -83,7 +83,15 @@ pub(super) fn warnings(
     let authority = signer.and_then(|one| authority_warning(&one.certificate, context.clock.now()));
     let why = "if the clocks are right, replace it, and give clients the new ca.pem";
     let authority = authority.map(|sentence| warning("authority", sentence, why, "orch ca rotate"));
-    clocks.into_iter().chain(authority).collect()
+    let voters = servers.iter().filter(|row| row.role != "learner").count();
+    let expect = context.consensus.expected_servers().filter(|expect| *expect != voters);
+    let expect = expect.map(|expect| {
+        let noun = if voters == 1 { "server" } else { "servers" };
+        let sentence = format!("the cluster has {voters} voting {noun}, but --expect is {expect}");
+        let why = "start or remove servers, or change --expect, then check again";
+        warning("servers", sentence, why, "orch server ls")
+    });
+    clocks.into_iter().chain(authority).chain(expect).collect()
 }
 
 /// Cluster time, with warnings if the clock of a server differs from it, or the certificate authority

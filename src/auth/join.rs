@@ -357,3 +357,8 @@ impl ServerCertVerifier for TokenVerifier {
         provider().signature_verification_algorithms.supported_schemes()
     }
 }
+
+/// Accepts any certificate, for connections on which a secret is proved.
+pub(super) fn any_server() -> Arc<dyn ServerCertVerifier> {
+    Arc::new(TokenVerifier { authority: None })
+}

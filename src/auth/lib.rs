@@ -15,6 +15,7 @@ pub mod claims;
 pub mod client;
 pub mod config;
 pub mod credentials;
+pub mod founding;
 pub mod gate;
 pub mod webhook_secrets;
 pub mod host_certs;

@@ -23,6 +23,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
 use super::credentials::{Credentials, PresentedCertificate};
+use super::founding::exchange::{self, FoundingResponder};
 use super::identity::{MemberIdentity, validity};
 use super::sniff::sniff;
 use crate::limits::{HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX};
@@ -110,6 +111,9 @@ pub(super) fn with_remedy(error: io::Error) -> io::Error {
         Some(TlsError::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             "the server belongs to another cluster: its certificate has another authority"
                 .to_owned()
+        }
+        Some(TlsError::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
+            "the server is still waiting for its cluster; see its log".to_owned()
         }
         Some(TlsError::General(why)) => why.clone(),
         _ if speaks_no_tls(&error) => {
@@ -235,9 +239,10 @@ pub fn incoming(
     listener: Listener,
     credentials: Credentials,
     connections: MemberConnections,
+    founding: Option<FoundingResponder>,
 ) -> impl Stream<Item = io::Result<MemberStream>> {
     let (ready, queue) = mpsc::channel(HANDSHAKES_MAX);
-    tokio::spawn(accept(listener, credentials, connections, ready));
+    tokio::spawn(accept(listener, credentials, connections, founding, ready));
     futures::stream::unfold(queue, |mut queue| async {
         queue.recv().await.map(|served| (Ok(served), queue))
     })
@@ -247,6 +252,7 @@ async fn accept(
     mut listener: Listener,
     credentials: Credentials,
     connections: MemberConnections,
+    founding: Option<FoundingResponder>,
     ready: mpsc::Sender<MemberStream>,
 ) {
     let handshake_permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -266,12 +272,15 @@ async fn accept(
         let Ok(permit) = handshake_permits.clone().acquire_owned().await else { return };
         let (credentials, connections, ready) =
             (credentials.clone(), connections.clone(), ready.clone());
+        let founding = founding.clone();
         tokio::spawn(async move {
             let limit = Duration::from_millis(HANDSHAKE_TIMEOUT_MS);
-            let served = timeout(limit, handshake(stream, from, &credentials, &connections)).await;
+            let served = handshake(stream, from, &credentials, &connections, founding);
+            let served = timeout(limit, served).await;
             drop(permit);
             match served {
-                Ok(Ok(served)) => {
+                Ok(Ok(None)) => {}
+                Ok(Ok(Some(served))) => {
                     let _ = ready.send(served).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%from, %error, "TLS handshake failed"),
@@ -281,18 +290,26 @@ async fn accept(
     }
 }
 
+/// None if the connection was an exchange of `founding`.
 async fn handshake(
     stream: Connection,
     from: SocketAddr,
     credentials: &Credentials,
     connections: &MemberConnections,
-) -> io::Result<MemberStream> {
+    founding: Option<FoundingResponder>,
+) -> io::Result<Option<MemberStream>> {
     let (tls, stream) = sniff(stream).await?;
     if !tls {
         let caller = GrpcCaller { from, certificate: None };
-        return Ok(MemberStream { stream: Box::new(stream), caller, guard: None });
+        return Ok(Some(MemberStream { stream: Box::new(stream), caller, guard: None }));
     }
     let stream = TlsAcceptor::from(credentials.server()).accept(stream).await?;
+    if stream.get_ref().1.server_name() == Some(exchange::SERVER_NAME) {
+        if let Some(responder) = founding {
+            responder.respond(stream, from).await?;
+        }
+        return Ok(None);
+    }
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let shown = credentials.verify_peer(Some(&chain));
     let slot = match &shown {
@@ -300,7 +317,7 @@ async fn handshake(
         PresentedCertificate::Nothing | PresentedCertificate::Refused(_) => None,
     };
     let caller = GrpcCaller { from, certificate: Some(shown) };
-    Ok(MemberStream { stream: Box::new(stream), caller, guard: slot })
+    Ok(Some(MemberStream { stream: Box::new(stream), caller, guard: slot }))
 }
 
 /// A connection to a gRPC server, whose requests carry its [`GrpcCaller`].

@@ -12,12 +12,14 @@ use zeroize::Zeroizing;
 use super::authority::{CertificateAuthority, MemberKey, chain, with_strict_cross_signatures};
 use super::config::Config;
 use super::credentials::Credentials;
+use super::founding::exchange::ClusterKeys;
 use super::identity::MemberIdentity;
 use super::join::{self, JoinError};
 use super::keyring::{Keyring, KeyringError};
 use super::keys::KeyStore;
 use super::members::MemberNet;
 use super::secret::{JoinSecret, api_secret, digest};
+use super::secret_join;
 use super::store::{ServerFiles, SignerState};
 use crate::clock::SharedClock;
 use crate::model::access::{self, Digest, MemberId, MemberRole};
@@ -50,14 +52,14 @@ impl Signer {
     ) -> Result<Self, JoinError> {
         let files = ServerFiles::new(dir);
         let has_keys = || !keys.keyring().ids().is_empty();
+        let may_join = config.token.is_some() || config.bootstrap_secret.is_some();
         let kept = match (files.read_signer_state()?, &config.token) {
             (Some(kept), token) if !has_new_token(&kept, token.as_ref(), config) => kept,
-            (kept, Some(token)) if !config.servers.is_empty() => {
-                let joining = join_as_server(config, token, name, net, clock);
+            (kept, _) if may_join && !config.servers.is_empty() => {
+                let joining = join_as_server(config, kept.is_some(), name, net, clock);
                 match (join::with_rejoin_timeout(kept.is_some(), joining).await, kept) {
                     (Ok((keyring, kept)), _) => {
-                        keys.add(&keyring)?;
-                        keyring.ids().first().map(|first| keys.seal_with(first)).transpose()?;
+                        add_keys(&keys, &keyring)?;
                         files.write_signer_state(&kept)?;
                         kept
                     }
@@ -76,13 +78,12 @@ impl Signer {
                 // Anybody could get the keys of a cluster without certificates.
                 if !has_keys() || config.accept_insecure {
                     let new = Keyring::create().map_err(|error| keys.keyring_error(error))?;
-                    keys.add(&new)?;
-                    new.ids().first().map(|first| keys.seal_with(first)).transpose()?;
+                    add_keys(&keys, &new)?;
                 }
                 let authority =
                     CertificateAuthority::generate(clock.now())?.sealed(&keys.keyring())?;
-                let kept =
-                    SignerState { issue: 0, authorities: vec![authority], joined_with: None };
+                let joined_with = config.bootstrap_secret.as_ref().and(token_digest(config));
+                let kept = SignerState { issue: 0, authorities: vec![authority], joined_with };
                 files.write_signer_state(&kept)?;
                 kept
             }
@@ -92,6 +93,36 @@ impl Signer {
         }
         let (name, names) = (name.to_owned(), config.names.clone());
         Ok(Self { name, names, files, keys, state: Mutex::new(kept), clock: clock.clone() })
+    }
+
+    /// Whether a data directory has the keys of a cluster.
+    ///
+    /// # Errors
+    /// The file can't be read, or is damaged.
+    pub fn exists(dir: &Path) -> Result<bool, JoinError> {
+        Ok(ServerFiles::new(dir).read_signer_state()?.is_some())
+    }
+
+    /// The keys for another founder of a declared cluster.
+    pub fn cluster_keys(&self) -> ClusterKeys {
+        let authorities = self.authorities();
+        ClusterKeys { keyring: self.keyring_text().as_str().to_owned(), authorities }
+    }
+
+    /// Stores the keys of another founder in a data directory, for [`Signer::open`].
+    ///
+    /// # Errors
+    /// They are malformed, or can't be written.
+    pub fn store_keys(
+        copy: ClusterKeys,
+        config: &Config,
+        keys: &KeyStore,
+        dir: &Path,
+    ) -> Result<(), JoinError> {
+        let (text, authorities) = (Zeroizing::new(copy.keyring), copy.authorities);
+        add_keys(keys, &Keyring::parse(&text).map_err(|error| keys.keyring_error(error))?)?;
+        let kept = SignerState { issue: 0, authorities, joined_with: token_digest(config) };
+        ServerFiles::new(dir).write_signer_state(&kept)
     }
 
     fn lock_state(&self) -> MutexGuard<'_, SignerState> {
@@ -272,20 +303,39 @@ fn has_new_token(kept: &SignerState, token: Option<&JoinSecret>, config: &Config
     given.is_some() && given != kept.joined_with && !config.servers.is_empty()
 }
 
+/// The digest of the join token. One that is set beside a bootstrap secret counts as used.
+fn token_digest(config: &Config) -> Option<Digest> {
+    config.token.as_ref().map(|token| digest(token.secret.as_bytes()))
+}
+
+/// Adds a keyring, and seals with its first key from now on.
+fn add_keys(keys: &KeyStore, keyring: &Keyring) -> Result<(), JoinError> {
+    keys.add(keyring)?;
+    keyring.ids().first().map_or(Ok(()), |first| keys.seal_with(first))
+}
+
+/// An empty server prefers the bootstrap secret, since a token in its settings may have expired.
 async fn join_as_server(
     config: &Config,
-    token: &JoinSecret,
+    is_member: bool,
     name: &str,
     net: &SharedNet,
     clock: &SharedClock,
 ) -> Result<(Keyring, SignerState), JoinError> {
     let member = MemberId { role: MemberRole::Server, name: name.to_owned() };
     let key = MemberKey::generate()?;
-    let chain = join::admit(net, &config.servers, token, &member, &key, clock).await?;
+    let servers = &config.servers;
+    let chain = match (&config.bootstrap_secret, &config.token) {
+        (Some(secret), _) if !is_member => {
+            secret_join::admit(net, servers, secret, &member, &key, clock).await?
+        }
+        (_, Some(token)) => join::admit(net, servers, token, &member, &key, clock).await?,
+        (_, None) => return Err(JoinError::NoToken(servers.join(","), MemberRole::Server)),
+    };
     let credentials = Credentials::from_chain(chain, &key, clock.clone())?;
     let issue = credentials.identity().issue;
     let members = MemberNet::shared(net.clone(), credentials, false);
     let (keyring, authorities) = join::fetch_keys(&members, &config.servers, &member).await?;
-    let joined_with = Some(digest(token.secret.as_bytes()));
+    let joined_with = token_digest(config);
     Ok((keyring, SignerState { issue, authorities, joined_with }))
 }

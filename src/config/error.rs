@@ -51,6 +51,12 @@ pub enum SettingsError {
         "--accept-insecure replaces --insecure while a cluster becomes secure; leave out --insecure"
     )]
     InsecureTwice,
+    /// `--expect` is out of range; the maximum.
+    #[error("--expect must be 1 to {0}; use the number of servers, for example 3")]
+    Expect(usize),
+    /// Both `--expect` and `--insecure` are set.
+    #[error("--expect founds a secure cluster; replace --insecure with --bootstrap-secret-file")]
+    InsecureExpect,
     /// Other hosts can't connect to the listen address.
     #[error("--{advertise} is required: --{listen} is {addr}, which other hosts can't connect to")]
     Advertise {

@@ -63,6 +63,10 @@ pub struct ServerFlags {
     /// starts a new cluster
     #[arg(long, env = "ORCH_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     pub join: Vec<String>,
+    /// Found the cluster once this many servers of --join answer and all are empty; rejoin it after
+    /// the loss of the data directory
+    #[arg(long, env = "ORCH_EXPECT", value_name = "N")]
+    pub expect: Option<usize>,
     /// Mark a node lost and replace its replicas after this long without a heartbeat
     #[arg(long, env = "ORCH_NODE_TIMEOUT", value_name = "TIME", default_value = "10s")]
     pub node_timeout: Millis,
@@ -489,6 +493,8 @@ pub struct ConsensusSettings {
     pub api_addr: String,
     /// gRPC addresses of a cluster to join. Without any, an empty directory creates a new cluster.
     pub join: Vec<String>,
+    /// The number of servers of a declared cluster.
+    pub expect: Option<usize>,
 }
 
 /// Configuration of a server.
@@ -552,6 +558,7 @@ impl ServerFlags {
             rpc_addr: rpc,
             api_addr: api,
             join: non_empty(&self.join),
+            expect: super::expect_flag::checked(self.expect, security.as_ref())?,
         };
         let server = server::Config {
             node_timeout: self.node_timeout,
@@ -684,6 +691,7 @@ impl DevFlags {
             rpc_addr: rpc.clone(),
             api_addr: api,
             join: Vec::new(),
+            expect: None,
         };
         let mut proxy = self.node.proxy.part(&node, &data_dir, vec![rpc.clone()], None)?;
         if let Some(proxy) = &mut proxy {

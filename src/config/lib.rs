@@ -12,6 +12,7 @@ mod acme_flags;
 mod bench_flags;
 mod bench_runner;
 mod error;
+mod expect_flag;
 mod file;
 mod flags;
 mod guard_flags;

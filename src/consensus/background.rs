@@ -312,13 +312,14 @@ impl Core {
             cluster_id: self.identity().cluster_id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: self.tuning().format,
+            replace: false,
         }
     }
 
     /// Creates the ID of a new cluster.
     pub(super) async fn create_cluster_id(&self) -> Result<(), CallError> {
         self.write_one(Command::FoundCluster { cluster_id: self.env.clock.random() }).await?;
-        let format = self.tuning().format;
+        let format = self.founders().map_or(self.tuning().format, |founders| founders.format);
         if self.view().state.format() < format {
             // No other server has joined yet.
             self.write_one(Command::RaiseFormat { format }).await?;

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use super::config::{Config, Tuning};
 use super::controller::ControllerErrors;
+use super::declared::Declaration;
 use super::followers::FollowerTracker;
 use super::handle::{Leadership, ReadError, View};
 use super::large::OwnReplies;
@@ -82,6 +83,8 @@ pub(super) struct Core {
     /// Returned with this server's status.
     pub(super) controller_errors: ControllerErrors,
     pub(super) zk_endpoint: OnceLock<ZkEndpoint>,
+    /// Set with `--expect`.
+    pub(super) declaration: OnceLock<Declaration>,
 }
 
 impl std::fmt::Debug for Core {

@@ -69,7 +69,13 @@ pub(super) async fn raise(core: Arc<Core>) {
         if now >= core.tuning().format || !core.leadership.borrow().ready {
             continue;
         }
-        let Some(format) = common_format(&core).await else { continue };
+        if core.founders().is_some() && core.view().state.cluster_id() == 0 {
+            // Nothing may be admitted before the cluster has its ID.
+            continue;
+        }
+        // A founder that has lost its data never answers, and its replacement needs this format.
+        let founded_with = core.founders().map(|founders| founders.format);
+        let Some(format) = common_format(&core).await.or(founded_with) else { continue };
         if format > now && core.write_one(Command::RaiseFormat { format }).await.is_ok() {
             tracing::info!(
                 from = now,

@@ -127,9 +127,9 @@ impl GrpcPeers {
                     .map_err(|error| CallError::Unknown(error.to_string()))?;
                 PeerReply::Status(Box::new(status))
             }
-            PeerCall::Join(JoinCall { server, cluster_id, version, format }) => {
+            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace }) => {
                 let server = Some(server.into());
-                let message = JoinRequest { server, version, cluster_id, format };
+                let message = JoinRequest { server, version, cluster_id, format, replace };
                 let reply = client.join(self.request(options, message)).await.map_err(failed)?;
                 PeerReply::Joined { cluster_id: reply.into_inner().cluster_id }
             }

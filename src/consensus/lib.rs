@@ -16,6 +16,7 @@ mod cluster;
 pub mod config;
 pub mod controller;
 mod core;
+mod declared;
 pub mod directory;
 mod followers;
 mod formats;

@@ -117,7 +117,7 @@ impl Core {
     /// Adds a server: first as a learner, then as a voter when it has caught up. Members also use
     /// it to update their addresses, and to learn that they were removed.
     pub(super) async fn admit(&self, join: JoinCall) -> Result<PeerReply, CallError> {
-        let JoinCall { server, cluster_id, version, format } = join;
+        let JoinCall { server, cluster_id, version, format, replace } = join;
         // A new server that became the leader before its own admission was answered knows its
         // cluster only from the state, and must not refuse itself.
         let ours = match self.identity().cluster_id {
@@ -152,6 +152,9 @@ impl Core {
                 env!("CARGO_PKG_VERSION")
             )));
         }
+        if replace {
+            self.remove_replaced(&server).await?;
+        }
         let (id, member) = (server.id, Member::from(&server));
         self.change_members(true, |membership| self.decide_admission(membership, &server)).await?;
         self.wait_caught_up(id).await?;
@@ -169,6 +172,31 @@ impl Core {
         })
         .await?;
         Ok(PeerReply::Joined { cluster_id: ours })
+    }
+
+    /// Removes the member that `server` was before it lost its data.
+    async fn remove_replaced(&self, server: &Server) -> Result<(), CallError> {
+        let (membership, name) = (self.membership(), server.name.as_str());
+        let Some((id, old)) = by_name(&membership, name).filter(|(id, _)| *id != server.id) else {
+            return Ok(());
+        };
+        if self.view().state.retired_server(id).is_none() {
+            if !self.reachable(&membership, &BTreeSet::from([id])).await.is_empty() {
+                return Err(CallError::NotDone(format!(
+                    "server {name} still answers at {}; stop it, or choose another --name",
+                    old.rpc_addr
+                )));
+            }
+            // A late request of a server that is gone must not remove its replacement.
+            let status = self.call_peer(server, PeerCall::Status, true, STATUS_TIMEOUT).await;
+            status.map_err(|error| {
+                CallError::NotDone(format!("{error}; check --advertise-rpc of server {name}"))
+            })?;
+            self.check_majority_without(&membership, id, name).await.map_err(CallError::NotDone)?;
+            self.write_one(Command::RetireServer { id, name: server.name.clone() }).await?;
+            tracing::warn!(server = name, "replaced a server that lost its data");
+        }
+        self.remove_from_membership(id).await
     }
 
     /// The error for a removed server. As long as its vote may be needed to remove it, it has to

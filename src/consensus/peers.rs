@@ -42,6 +42,8 @@ pub struct JoinCall {
     pub version: String,
     /// The newest format that it supports.
     pub format: u32,
+    /// Remove a member with the same name and another ID, unless it answers.
+    pub replace: bool,
 }
 
 /// The reply to a [`PeerCall`].

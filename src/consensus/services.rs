@@ -282,8 +282,8 @@ impl Cluster for RaftService {
             server.ok_or_else(|| Status::invalid_argument("the request names no server"))?;
         let server = server.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (cluster_id, version) = (message.cluster_id, message.version.clone());
-        let format = message.format;
-        let call = PeerCall::Join(JoinCall { server, cluster_id, version, format });
+        let (format, replace) = (message.format, message.replace);
+        let call = PeerCall::Join(JoinCall { server, cluster_id, version, format, replace });
         match self.dispatch(&request, call).await? {
             PeerReply::Joined { cluster_id } => Ok(Response::new(JoinReply { cluster_id })),
             _ => Err(unexpected_reply()),

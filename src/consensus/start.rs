@@ -24,7 +24,7 @@ use super::handle::{Consensus, Leadership, View};
 use super::large::OwnReplies;
 use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
-use super::peers::{CallError, PeerCall, PeerReply};
+use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::raft_log::RaftLog;
 use super::services::ConsensusServices;
 use super::snapshot_store::SnapshotStore;
@@ -37,6 +37,7 @@ use crate::env::Env;
 use crate::env::retry::Backoff;
 use crate::limits::{PROPOSALS_BYTES_MAX, PROPOSALS_MAX, READS_MAX};
 use crate::model::server::Server;
+use crate::net::all_addresses;
 use crate::observe::metrics::Metrics;
 use crate::state::State;
 
@@ -199,6 +200,7 @@ impl Consensus {
             time,
             metrics,
             zk_endpoint: OnceLock::new(),
+            declaration: OnceLock::new(),
         });
         core.tasks.spawn(background::follow_raft(core.clone(), publish_leadership));
         core.tasks.spawn(proposer::run(core.clone(), proposed));
@@ -296,8 +298,15 @@ impl Core {
     async fn join(&self) -> Result<(), StartError> {
         self.change_identity(|identity| identity.joining = true).await;
         let mut backoff = Backoff::new(JOIN_RETRY_DELAY_MIN, JOIN_RETRY_DELAY_MAX);
-        for addr in self.config.join.iter().cycle() {
-            let call = PeerCall::Join(self.join_call());
+        let replace = self.declaration.get().is_some();
+        let mut addresses = VecDeque::<String>::new();
+        loop {
+            if addresses.is_empty() {
+                addresses.extend(all_addresses(&self.env.net, &self.config.join).await);
+            }
+            let Some(addr) = addresses.pop_front() else { break };
+            let addr = addr.as_str();
+            let call = PeerCall::Join(JoinCall { replace, ..self.join_call() });
             match self.peers.call(addr, 0, call, false, JOIN_TIMEOUT).await {
                 Ok(PeerReply::Joined { cluster_id }) => {
                     self.change_identity(|identity| {

@@ -27,6 +27,8 @@ use resolver::CachingResolver;
 
 /// Delay before the next address of a host is tried in parallel.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
+/// Timeout for the addresses of a name.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after an error of the listener, such as too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Interval of keep-alive probes on idle connections.
@@ -57,6 +59,18 @@ pub trait Net: Send + Sync + Debug {
     /// Connects to `addr`, given as `host:port`; fails after `within`.
     fn connect(&self, addr: String, within: Duration)
     -> BoxFuture<'static, io::Result<Connection>>;
+
+    /// Each address of `addr`; itself if it does not resolve to several.
+    fn addresses(&self, addr: String, _within: Duration) -> BoxFuture<'static, Vec<String>> {
+        Box::pin(async move { vec![addr] })
+    }
+}
+
+/// The addresses that `names`, given as `host:port`, have now; at least one for each.
+pub async fn all_addresses(net: &SharedNet, names: &[String]) -> Vec<String> {
+    let lookups: Vec<_> =
+        names.iter().map(|name| net.addresses(name.clone(), LOOKUP_TIMEOUT)).collect();
+    futures::future::join_all(lookups).await.concat()
 }
 
 /// A shared network.
@@ -89,6 +103,18 @@ impl OsNet {
 }
 
 impl Net for OsNet {
+    fn addresses(&self, addr: String, within: Duration) -> BoxFuture<'static, Vec<String>> {
+        let names = self.names.clone();
+        Box::pin(async move {
+            let found = names.resolve(&addr, within).await.unwrap_or_default();
+            if found.len() > 1 {
+                found.iter().map(ToString::to_string).collect()
+            } else {
+                vec![addr]
+            }
+        })
+    }
+
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'static, io::Result<Listener>> {
         Box::pin(async move {
             let listener: Listener = Box::new(TcpListener::bind(addr).await?);
@@ -104,7 +130,8 @@ impl Net for OsNet {
         let names = self.names.clone();
         Box::pin(async move {
             let end = Instant::now() + within;
-            let addresses = names.resolve(&addr, within).await?;
+            let mut addresses = names.resolve(&addr, within).await?;
+            rotate(&mut addresses, crate::clock::random());
             let stream = match timeout_at(end, connect_to_any(addresses)).await {
                 Ok(stream) => stream?,
                 Err(_) => return Err(timeout_error(within)),
@@ -120,6 +147,15 @@ impl Net for OsNet {
 pub fn timeout_error(within: Duration) -> io::Error {
     let why = format!("no answer for {} ms", within.as_millis());
     io::Error::new(io::ErrorKind::TimedOut, why)
+}
+
+/// Lets any address of the preferred IP version be the first. A name may stand for several servers,
+/// and retries must not all reach the one that accepts connections but can't serve them.
+fn rotate(addresses: &mut [SocketAddr], random: u64) {
+    if let Some(preferred) = addresses.chunk_by_mut(|a, b| a.is_ipv4() == b.is_ipv4()).next() {
+        let first = random as usize % preferred.len();
+        preferred.rotate_left(first);
+    }
 }
 
 /// Connects to the first address that answers. The attempts start with a short delay between them,
@@ -225,5 +261,22 @@ impl AsyncWrite for GrpcStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_begin_with_each_address_of_the_preferred_version() {
+        let all: [SocketAddr; 3] =
+            ["127.0.0.1:1", "127.0.0.2:1", "[::1]:1"].map(|addr| addr.parse().unwrap());
+        let first = [0, 1, 2].map(|random| {
+            let mut addresses = all;
+            rotate(&mut addresses, random);
+            addresses[0]
+        });
+        assert_eq!(first, [all[0], all[1], all[0]]);
     }
 }

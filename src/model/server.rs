@@ -18,6 +18,22 @@ pub struct Server {
     pub api_addr: String,
 }
 
+/// The servers that found a declared cluster together.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Founders {
+    /// Sorted by name.
+    pub servers: Vec<Server>,
+    /// The newest format that all of them support.
+    pub format: u32,
+}
+
+impl Founders {
+    /// Whether the server with this ID is one of them.
+    pub fn has(&self, id: u64) -> bool {
+        self.servers.iter().any(|server| server.id == id)
+    }
+}
+
 /// The rate limits of a server's API; 0 is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RateLimits {

@@ -23,6 +23,7 @@ mod audit_export;
 mod error;
 mod expiries;
 mod health;
+mod founding;
 mod measurements;
 mod parts;
 mod process;

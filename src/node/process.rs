@@ -49,8 +49,13 @@ async fn run_parts(
             let agent = node.map(|name| MemberId { role: MemberRole::Agent, name });
             let proxy = process.proxy.as_ref().map(|part| member(&part.config));
             let hosted = agent.into_iter().chain(proxy).collect();
+            let is_declared = part.consensus.expect.is_some();
             let start = Server::start(part, hosted, env.clone(), metrics, &signals);
-            Some(start.await?)
+            match start.await {
+                // Stopped while it waited for the other servers.
+                Err(NodeError::StoppedAtOnce) if is_declared => return Ok(()),
+                server => Some(server?),
+            }
         }
         None => None,
     };

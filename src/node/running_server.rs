@@ -14,6 +14,7 @@ use tonic::service::Routes;
 use super::audit::AuditLayer;
 use super::audit_export::AuditExports;
 use super::error::NodeError;
+use super::founding::{self, WaitingServer};
 use super::security::ServerSecurity;
 use super::{expiries, measurements};
 use crate::audit_log::{self, AuditLog};
@@ -107,7 +108,7 @@ impl Server {
 
     async fn start_with(
         (storage, tuning): (Storage, Tuning),
-        ServerListeners { rpc, api, marathon, nats }: ServerListeners,
+        ServerListeners { mut rpc, mut api, marathon, nats }: ServerListeners,
         part: ServerPart,
         hosted: Vec<MemberId>,
         env: Env,
@@ -115,6 +116,15 @@ impl Server {
         stop: &StopSignals,
     ) -> Result<Self, NodeError> {
         let keys = Arc::new(KeyStore::open(&part.keys, &part.consensus.data_dir)?);
+        if storage.loaded.entries.is_empty() && storage.loaded.last_purged.is_none() {
+            let (id, format) = (storage.identity.server_id, tuning.format);
+            let waiting = WaitingServer { part: &part, id, format, keys: &keys, env: &env };
+            tokio::select! {
+                biased;
+                done = Box::pin(waiting.wait_for_keys(&mut rpc, &mut api)) => done?,
+                () = stop.graceful.cancelled() => return Err(NodeError::StoppedAtOnce),
+            }
+        }
         let security = match part.security.clone() {
             Some(config) => tokio::select! {
                 opened = ServerSecurity::open(config, keys.clone(), &part, hosted, &env) => Some(opened?),
@@ -132,11 +142,16 @@ impl Server {
         let audit = start_audit_log(&part, &env, &metrics)?;
         let (consensus, services) = Consensus::open_on(
             storage,
-            consensus_config(part.consensus, tuning),
+            consensus_config(part.consensus.clone(), tuning),
             env,
             metrics.clone(),
         )
         .await?;
+        if let Err(error) = founding::declare(&consensus, &part.consensus, security.as_ref()).await
+        {
+            consensus.stop_at_once().await;
+            return Err(error);
+        }
         let (planners, listeners) = (CancellationToken::new(), CancellationToken::new());
         let vault = Vault::new(consensus.clone(), keys);
         let signer = security.as_ref().map(|security| security.trust.signer.clone());
@@ -421,6 +436,8 @@ fn serve_members(
         let (from, method) = (refusal.caller.from, refusal.method);
         tracing::warn!(%from, method, "refused a call: {}", refusal.why);
     };
+    let responder =
+        security.and_then(|security| founding::responder(consensus, security, audit.clone()));
     let grpc = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_INTERVAL))
@@ -436,8 +453,12 @@ fn serve_members(
     tokio::spawn(async move {
         let served = match trust {
             Some(trust) => {
-                let incoming =
-                    auth::members::incoming(listener, trust.credentials, trust.connections);
+                let incoming = auth::members::incoming(
+                    listener,
+                    trust.credentials,
+                    trust.connections,
+                    responder,
+                );
                 grpc.serve_with_incoming_shutdown(incoming, stopped).await
             }
             None => grpc.serve_with_incoming_shutdown(net::incoming(listener), stopped).await,
@@ -527,6 +548,6 @@ async fn listen(
 }
 
 fn consensus_config(settings: ConsensusSettings, tuning: Tuning) -> consensus::Config {
-    let ConsensusSettings { data_dir, name, rpc_addr, api_addr, join } = settings;
+    let ConsensusSettings { data_dir, name, rpc_addr, api_addr, join, .. } = settings;
     consensus::Config { data_dir, name, rpc_addr, api_addr, join, tuning }
 }

@@ -68,10 +68,10 @@ pub struct TimeStatus {
     pub warnings: Vec<TimeWarning>,
 }
 
-/// A problem caused by a wrong clock.
+/// A problem caused by a wrong clock, or a number of servers other than `--expect`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
-    /// `cluster time`, `clocks` or `authority`.
+    /// `cluster time`, `clocks`, `authority` or `servers`.
     pub subject: String,
     /// What is wrong.
     pub sentence: String,

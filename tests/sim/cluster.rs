@@ -164,6 +164,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
             rpc_addr: rpc_addr.to_string(),
             api_addr: api_addr.to_string(),
             join,
+            expect: None,
         },
         server: server::Config {
             node_timeout: Millis(NODE_TIMEOUT.as_millis() as u64),

@@ -150,8 +150,13 @@ impl TrustManager {
     }
 
     /// Registers the agent and the proxy in this process, so that no other member gets their names.
+    /// So does each founder of a declared cluster for itself.
     async fn admit_own(&self, consensus: &Consensus) {
-        for (member, credentials) in &self.hosted {
+        let mut own = self.hosted.clone();
+        if consensus.founders().is_some() {
+            own.push((self.credentials.identity().member, self.credentials.clone()));
+        }
+        for (member, credentials) in &own {
             if consensus.views().borrow().state.access().has_admitted(member) {
                 continue;
             }

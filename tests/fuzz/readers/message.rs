@@ -1,5 +1,6 @@
 //! What servers and agents tell each other.
 
+use orch::auth::founding::exchange::FoundingReply;
 use orch::model::allocation::{AllocReport, Assignment};
 use orch::model::node::NodeSpec;
 use orch::state::codec;
@@ -7,6 +8,7 @@ use orch::state::codec;
 /// What servers and agents tell each other, its kind chosen by the first byte.
 pub fn feed(data: &[u8]) {
     let Some((choice, bytes)) = data.split_first() else { return };
+    same_again::<FoundingReply>(bytes);
     match choice % 3 {
         0 => same_again::<Assignment>(bytes),
         1 => same_again::<AllocReport>(bytes),
