@@ -105,7 +105,7 @@ pub(super) const CASES: &[Case] = &[
             let member = MemberId { role: MemberRole::Agent, name: format!("pod{number}") };
             change(AccessChange::AdmitBySecret { member, key: Digest([1; 32]) })
         };
-        let count = cluster.size(crate::limits::SECRET_ADMISSIONS_KEPT);
+        let count = cluster.size(crate::model::limits::SECRET_ADMISSIONS_KEPT);
         cluster.apply([found_authority()]);
         cluster.apply((0..count).map(admit));
         vec![admit(count), change(AccessChange::DeclareToken { digest: Digest([1; 32]) })]
