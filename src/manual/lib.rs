@@ -33,6 +33,7 @@ pub const PAGES: &[Page] = pages![
     "install"
     "declared"
     "hosts"
+    "kubernetes"
     "security"
     "access"
     "upgrade"

@@ -1,0 +1,48 @@
+{{- define "orch.agents.settings" -}}
+# No name: those of Kubernetes nodes may contain dots. The default comes from the host name.
+address: $(HOST_IP)
+runtime: docker
+docker_socket: /engine/{{ base .Values.agents.dockerSocket }}
+data_dir: /var/lib/orch/{{ .Release.Namespace }}.{{ include "orch.name" . }}
+secrets_dir: /run/orch.{{ .Release.Namespace }}.{{ include "orch.name" . }}
+health_addr: $(HOST_IP):{{ .Values.agents.healthPort }}
+{{- end }}
+
+{{- define "orch.agents.spec" -}}
+{{- $settings := include "orch.agents.settings" . | fromYaml -}}
+# The agent checks published ports, and measures the processes of containers.
+hostNetwork: true
+hostPID: true
+dnsPolicy: ClusterFirstWithHostNet
+container:
+  args: {{ include "orch.args" (list . "agents" "agent") }}
+  # The engine's socket gives all rights anyway.
+  securityContext: { privileged: true, runAsUser: 0, runAsGroup: 0 }
+  env:
+    - { name: HOST_IP, valueFrom: { fieldRef: { fieldPath: status.hostIP } } }
+  ports: [{ name: health, containerPort: {{ .Values.agents.healthPort }} }]
+  {{- include "orch.probes" (list "health" "HTTP") | nindent 2 }}
+  volumeMounts:
+    # The directory, since an engine that restarts creates a new socket.
+    - { name: engine, mountPath: /engine, mountPropagation: HostToContainer }
+    # At the same paths as on the host, from where the engine mounts them into containers.
+    - { name: data, mountPath: {{ $settings.data_dir }} }
+    - { name: task-secrets, mountPath: {{ $settings.secrets_dir }} }
+volumes:
+  - { name: engine, hostPath: { path: {{ dir .Values.agents.dockerSocket }}, type: Directory } }
+  - { name: data, hostPath: { path: {{ $settings.data_dir }}, type: DirectoryOrCreate } }
+  - { name: task-secrets, hostPath: { path: {{ $settings.secrets_dir }}, type: DirectoryOrCreate } }
+{{- end }}
+
+{{- if .Values.agents.enabled -}}
+apiVersion: apps/v1
+kind: DaemonSet
+{{ include "orch.metadata" (list . "agent") }}
+spec:
+  selector:
+    matchLabels: {{- include "orch.labels" (list . "agent") | nindent 6 }}
+  template:
+    {{- include "orch.pod" (dict "root" . "component" "agent" "values" .Values.agents
+      "image" .Values.image "secrets" (list "agent-secret") "spec" "orch.agents.spec")
+      | nindent 4 }}
+{{- end }}
