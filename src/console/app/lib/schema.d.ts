@@ -5680,13 +5680,13 @@ export interface components {
             /** @description Clocks that differ from it, and an authority that is not valid by the clock. */
             warnings: components["schemas"]["TimeWarning"][];
         };
-        /** @description A problem caused by a wrong clock. */
+        /** @description A problem caused by a wrong clock, or a number of servers other than `--expect`. */
         TimeWarning: {
             /** @description The remedy. */
             next_step: components["schemas"]["NextStep"];
             /** @description What is wrong. */
             sentence: string;
-            /** @description `cluster time`, `clocks` or `authority`. */
+            /** @description `cluster time`, `clocks`, `authority` or `servers`. */
             subject: string;
         };
         /** @description A role that a token has by a binding. */
