@@ -141,8 +141,9 @@ impl SecretClient<'_> {
             && !known.trusted().iter().any(|own| authorities.contains(own))
         {
             return Err(
-                "the server belongs to another cluster, or its authority was replaced; to \
-                        join it, remove member.pem from the data directory and restart"
+                "the server belongs to another cluster, or its authority was replaced; for another \
+                 cluster, see Majority lost in orch help backup; for a new authority, remove \
+                 member.pem from the data directory and restart"
                     .to_owned(),
             );
         }

@@ -109,7 +109,12 @@ impl WaitingServer<'_> {
                 Err(error) => (Vec::new(), vec![error.to_string()]),
             };
             let reports: Vec<_> = replies.iter().map(|(_, reply)| reply.report.clone()).collect();
-            let step = decide(&me, &own.borrow(), &reports, &problems);
+            let mut step = decide(&me, &own.borrow(), &reports, &problems);
+            if let FoundingStep::Promise(founders) = &step
+                && let Err(why) = self.check_addresses(&founders.servers, &replies, secret).await
+            {
+                step = FoundingStep::Wait(why);
+            }
             match step {
                 FoundingStep::Wait(why) => publish(why),
                 FoundingStep::Promise(founders) => {
@@ -141,6 +146,34 @@ impl WaitingServer<'_> {
             }
             backoff.wait().await;
         }
+    }
+
+    /// Checks that the other founders answer at their advertised addresses, which may differ from
+    /// those of `--join`. Otherwise the new cluster could not elect a leader.
+    async fn check_addresses(
+        &self,
+        founders: &[Server],
+        replies: &[(String, FoundingReply)],
+        secret: &SecretFile,
+    ) -> Result<(), String> {
+        for Server { id, name, rpc_addr, .. } in founders {
+            let has_answered =
+                replies.iter().any(|(at, one)| at == rpc_addr && one.report.server.id == *id);
+            if *id == self.id || has_answered {
+                continue;
+            }
+            let secret = secret.read().map_err(|error| error.to_string())?;
+            let problem = match exchange::request(&self.env.net, rpc_addr, &secret, self.id).await {
+                Ok(reply) if reply.report.server.id == *id => continue,
+                Ok(reply) => format!("is the address of {}", reply.report.server.name),
+                Err(error) => error.to_string(),
+            };
+            return Err(format!(
+                "server {name} advertises {rpc_addr}, which {problem}; check --advertise-rpc of \
+                 server {name}"
+            ));
+        }
+        Ok(())
     }
 
     /// Stores the keys of the cluster of `servers`; without any, those of a new one.

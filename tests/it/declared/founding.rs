@@ -173,8 +173,17 @@ fn servers_behind_one_name_wait_until_their_settings_agree() {
         waits_because(&cluster, "s1", reason);
         cluster.wipe("s3");
     }
-    assert_eq!(foundings(&cluster), 0);
     set_flag(&mut cluster, "s3", "--name", "s3");
+    let [other, own] = ["s2", "s3"].map(|name| cluster.member(name).address.port(7401).to_string());
+    let closed = cluster.member("s3").address.port(7409).to_string();
+    for (address, problem) in [(closed, "does not answer"), (other, "is the address of s2")] {
+        set_flag(&mut cluster, "s3", "--advertise-rpc", &address);
+        cluster.spawn("s3");
+        waits_because(&cluster, "s1", &format!("s3 advertises {address}, which {problem}"));
+        cluster.kill("s3");
+    }
+    assert_eq!(foundings(&cluster), 0);
+    set_flag(&mut cluster, "s3", "--advertise-rpc", &own);
     cluster.spawn("s3");
     wait_for_one_cluster(&mut cluster);
     assert_eq!(foundings(&cluster), 1);

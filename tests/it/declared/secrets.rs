@@ -119,3 +119,45 @@ fn secrets_from_files_admit_their_roles_and_rotate_without_a_restart() {
     let all = [audit, cluster.log("s1"), cluster.log("n1"), cluster.log("p1")].concat();
     assert!(!all.contains("-0123456789abcdef"), "{all}");
 }
+
+#[test]
+fn an_emptied_agent_gets_its_name_back_and_one_of_a_lost_cluster_keeps_its_tasks() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    let agents = write(&cluster, "agents", AGENTS);
+    cluster.server("s1", &["--agent-secret-file", &agents, "--node-timeout", "4s"]);
+    cluster.add_agent("n1", &["--runtime", "process"]);
+    spawn(&mut cluster, "n1", &agents);
+    cluster.wait_for_node("n1", "ready");
+    cluster.run("job: web\nreplicas: 1\ncommand: sleep 1000\n").ok();
+    let task_path = |cluster: &Cluster| {
+        let rows = cluster.wait_healthy("web", 1);
+        rows[0]["container_id"].as_str().unwrap().replace("pid:", "/proc/")
+    };
+    let old = task_path(&cluster);
+
+    cluster.wipe("n1");
+    cluster.spawn("n1");
+    let task = wait_until("a replacement on the emptied agent", LONG, || {
+        let task = task_path(&cluster);
+        if task == old { Err(task) } else { Ok(task) }
+    });
+
+    // The new cluster has the same secret.
+    cluster.wipe("s1");
+    cluster.start_member("s1");
+    wait_for_log(&cluster, "n1", "see Majority lost in orch help backup");
+
+    // A certificate of the new cluster does not move the agent either.
+    cluster.kill("n1");
+    fs::remove_file(cluster.member("n1").data_dir.join("member.pem")).unwrap();
+    cluster.spawn("n1");
+    wait_for_log(&cluster, "n1", "the agent of node n1 belongs to another cluster");
+    let nodes = cluster.orch(&["node", "ls", "-o", "json"]).ok().json();
+    assert!(nodes.as_array().unwrap().is_empty(), "{nodes}");
+    assert!(fs::exists(task).unwrap());
+
+    cluster.wipe("n1");
+    cluster.spawn("n1");
+    cluster.wait_for_node("n1", "ready");
+}
