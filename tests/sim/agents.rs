@@ -107,6 +107,8 @@ pub struct Fleet {
     /// Nodes whose certificates are being revoked, and whether that is done.
     revoking: Vec<(usize, Arc<AtomicBool>)>,
     /// Agents keep their files there.
+    /// Nodes that need a join token, since no secret admits a revoked name.
+    revoked: Vec<usize>,
     _dir: tempfile::TempDir,
 }
 
@@ -159,6 +161,7 @@ impl Fleet {
             done: BTreeMap::new(),
             leader: None,
             revoking: Vec::new(),
+            revoked: Vec::new(),
             _dir: dir,
         };
         for number in 0..fleet.nodes.len() {
@@ -204,7 +207,10 @@ impl Fleet {
         let runtimes = Runtimes::simulated(node.machine.runtimes(&env.clock));
         cluster.trace.log(format_args!("n{} starts", number + 1));
         let stop = CancellationToken::new();
-        let access = cluster.access.clone();
+        let mut access = cluster.access.clone();
+        if let Some(access) = access.as_mut().filter(|_| self.revoked.contains(&number)) {
+            access.agent_secret = None;
+        }
         cluster.kernel.start(node.host, async move {
             let joined = match access {
                 Some(access) => Some(join(access, &config, env.clone()).await),
@@ -242,6 +248,7 @@ impl Fleet {
         let (api, servers) = (cluster.client(self.user), cluster.servers.len());
         let path = format!("/v1/nodes/{}/revoke", host_name(number as u64));
         let done = Arc::<AtomicBool>::default();
+        self.revoked.push(number);
         self.revoking.push((number, done.clone()));
         cluster.kernel.run_on(self.user, async move {
             request_once(&api, servers, ("POST", &path), &Value::Null).await;

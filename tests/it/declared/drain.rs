@@ -61,9 +61,10 @@ fn a_worker_exits_only_when_its_work_has_moved_or_finished() {
     fs::write(gate, "").unwrap();
     assert!(cluster.process("n1").wait(SHORT).success());
     assert_eq!(node(&cluster, "n1"), None);
+    // Its only run was removed with the node, and did not run again.
     let rows = cluster.orch(&["ps", "sum", "--all", "-o", "json"]).ok().json();
-    assert_eq!(rows.as_array().unwrap().len(), 1, "{rows}");
-    assert_eq!(rows[0]["state"], "complete", "{rows}");
+    assert_eq!(rows.as_array().unwrap().len(), 0, "{rows}");
+    cluster.orch(&["status", "sum"]).ok().says(&["complete"]);
 }
 
 #[test]
