@@ -25,11 +25,14 @@ container:
   volumeMounts:
     # The directory, since an engine that restarts creates a new socket.
     - { name: engine, mountPath: /engine, mountPropagation: HostToContainer }
+    # With version 1 of control groups, even a privileged container sees only its own.
+    - { name: cgroups, mountPath: /sys/fs/cgroup }
     # At the same paths as on the host, from where the engine mounts them into containers.
     - { name: data, mountPath: {{ $settings.data_dir }} }
     - { name: task-secrets, mountPath: {{ $settings.secrets_dir }} }
 volumes:
   - { name: engine, hostPath: { path: {{ dir .Values.agents.dockerSocket }}, type: Directory } }
+  - { name: cgroups, hostPath: { path: /sys/fs/cgroup, type: Directory } }
   - { name: data, hostPath: { path: {{ $settings.data_dir }}, type: DirectoryOrCreate } }
   - { name: task-secrets, hostPath: { path: {{ $settings.secrets_dir }}, type: DirectoryOrCreate } }
 {{- end }}
