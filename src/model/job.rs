@@ -23,6 +23,7 @@ pub use super::lifecycle::{
 };
 use super::name::{GroupName, JobId, JobName, PortName, ProjectName, TaskName};
 pub use super::options::{Device, LogRetention, MetricsSource, NetworkMode, TaskOptions, Ulimit};
+use super::placement::AvoidRule;
 use super::resources::{ResourceRequest, Resources};
 use super::route_rules::RouteRules;
 use super::secret::SecretName;
@@ -229,6 +230,7 @@ impl JobSpec {
     pub fn needs_format_3(&self) -> bool {
         self.adopts_existing
             || self.publish_not_ready
+            || self.placement_needs_format_3()
             || self.autoscale.is_some()
             || self.image_update.is_some()
             || self.depends_on.iter().any(|needed| needed.restart)
@@ -761,6 +763,12 @@ pub struct Placement {
     /// All replicas of the project's jobs in this group run on one node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub together: Option<GroupName>,
+    /// The jobs whose replicas it is kept away from.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub avoid: Vec<AvoidRule>,
+    /// Whether the runs of a batch job are placed all at once, or not at all.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub gang: bool,
 }
 
 impl Placement {

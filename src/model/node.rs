@@ -90,6 +90,7 @@ impl NodeSpec {
                 (task.checks().any(is_newer), "healthcheck"),
                 (task.is_process_with_volumes(), "volumes"),
                 (task.names_mesos_sandbox(), "sandbox"),
+                (task.resources.gpu_milli > 0, "share of a GPU"),
             ];
             if let Some((_, key)) = newer.into_iter().find(|(is_set, _)| *is_set) {
                 return Some((key, "a newer agent"));
@@ -221,7 +222,13 @@ impl Node {
                 address: "127.0.0.1".into(),
                 class: String::new(),
                 attributes: BTreeMap::new(),
-                resources: Resources { cpu_milli: 4000, memory: 8 << 30, disk: 100 << 30, gpu: 0 },
+                resources: Resources {
+                    cpu_milli: 4000,
+                    memory: 8 << 30,
+                    disk: 100 << 30,
+                    gpu: 0,
+                    gpu_milli: 0,
+                },
                 runtimes: ["docker", "process"].map(str::to_owned).into(),
                 volume_roots: vec!["/srv".into()],
                 port_range: (20_000, 32_000),

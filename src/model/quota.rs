@@ -37,13 +37,13 @@ impl Measure {
     /// The measures that nodes provide, and that can be guaranteed.
     pub const NODE_RESOURCES: [Self; 4] = [Self::Cpu, Self::Memory, Self::Disk, Self::Gpu];
 
-    /// Its amount in `resources`; 0 if it is not a resource of nodes.
+    /// Its amount in `resources`, with GPUs rounded up; 0 if it is not a resource of nodes.
     pub fn of(self, resources: Resources) -> u64 {
         match self {
             Self::Cpu => resources.cpu_milli,
             Self::Memory => resources.memory,
             Self::Disk => resources.disk,
-            Self::Gpu => resources.gpu.into(),
+            Self::Gpu => resources.gpu_devices().into(),
             Self::Replicas | Self::Jobs | Self::Volumes | Self::Messages => 0,
         }
     }
@@ -130,6 +130,7 @@ impl Quota {
             memory: of(Measure::Memory),
             disk: of(Measure::Disk),
             gpu: u32::try_from(of(Measure::Gpu)).unwrap_or(u32::MAX),
+            gpu_milli: 0,
         }
     }
 
@@ -146,10 +147,8 @@ impl Quota {
     /// The first measure in which `more` does not fit in addition to `held`, with its limit. A
     /// request that needs none of a measure fits even if that is exceeded.
     pub fn exceeded(&self, held: QuotaUsage, more: QuotaUsage) -> Option<(Measure, u64)> {
-        self.amounts().find(|(measure, max)| {
-            let more = more.of(*measure);
-            more > 0 && held.of(*measure).saturating_add(more) > *max
-        })
+        self.amounts()
+            .find(|(measure, max)| more.of(*measure) > 0 && held.plus(more).of(*measure) > *max)
     }
 
     /// Whether this guarantee has capacity for a replica in addition to `covered`. CPU, memory and
@@ -157,7 +156,7 @@ impl Quota {
     /// always count.
     pub fn covers(&self, covered: Resources, replica: Resources) -> bool {
         let is_concerned = self.amounts().any(|(measure, _)| measure.of(replica) > 0);
-        let lacks_gpus = replica.gpu > 0 && self.get(Measure::Gpu).is_none();
+        let lacks_gpus = replica.gpu_devices() > 0 && self.get(Measure::Gpu).is_none();
         let held = QuotaUsage { resources: covered, replicas: 0 };
         is_concerned && !lacks_gpus && self.exceeded(held, QuotaUsage::one(replica)).is_none()
     }

@@ -20,17 +20,26 @@ pub struct Resources {
     pub disk: u64,
     /// Number of GPUs.
     pub gpu: u32,
+    /// Thousandths of a GPU in addition to `gpu`, below 1000.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub gpu_milli: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Resources {
     /// The sum, without overflow.
+    #[inline]
     pub fn plus(self, other: Resources) -> Resources {
         Resources {
             cpu_milli: self.cpu_milli.saturating_add(other.cpu_milli),
             memory: self.memory.saturating_add(other.memory),
             disk: self.disk.saturating_add(other.disk),
-            gpu: self.gpu.saturating_add(other.gpu),
+            ..self
         }
+        .with_gpu_milli(self.gpu_total_milli() + other.gpu_total_milli())
     }
 
     /// Multiplied by `count`.
@@ -39,21 +48,25 @@ impl Resources {
             cpu_milli: self.cpu_milli.saturating_mul(u64::from(count)),
             memory: self.memory.saturating_mul(u64::from(count)),
             disk: self.disk.saturating_mul(u64::from(count)),
-            gpu: self.gpu.saturating_mul(count),
+            ..self
         }
+        .with_gpu_milli(self.gpu_total_milli().saturating_mul(u64::from(count)))
     }
 
     /// The difference, at least zero.
+    #[inline]
     pub fn minus(self, other: Resources) -> Resources {
         Resources {
             cpu_milli: self.cpu_milli.saturating_sub(other.cpu_milli),
             memory: self.memory.saturating_sub(other.memory),
             disk: self.disk.saturating_sub(other.disk),
-            gpu: self.gpu.saturating_sub(other.gpu),
+            ..self
         }
+        .with_gpu_milli(self.gpu_total_milli().saturating_sub(other.gpu_total_milli()))
     }
 
     /// The first resource of which `self` has less than `wanted`.
+    #[inline]
     pub fn lacks(self, wanted: Resources) -> Option<ResourceKind> {
         if self.cpu_milli < wanted.cpu_milli {
             Some(ResourceKind::Cpu)
@@ -61,7 +74,7 @@ impl Resources {
             Some(ResourceKind::Memory)
         } else if self.disk < wanted.disk {
             Some(ResourceKind::Disk)
-        } else if self.gpu < wanted.gpu {
+        } else if self.gpu_total_milli() < wanted.gpu_total_milli() {
             Some(ResourceKind::Gpu)
         } else {
             None
@@ -110,6 +123,12 @@ pub struct ResourceRequest {
     pub disk: Option<u64>,
     /// Number of GPUs, each used by one task only.
     pub gpu: u32,
+    /// Instead of `gpu`: a share of one device, in thousandths.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub gpu_milli: u32,
+    /// The models of GPUs that it can use; empty for any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gpu_model: Vec<String>,
     /// The reservation in thousandths of a core, if it differs from the limit. Agents of release
     /// 0.1.0 ignore it and apply the limit, which is correct.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -154,6 +173,7 @@ impl ResourceRequest {
             memory: self.memory_reserved.or(self.memory).unwrap_or(Self::MEMORY_DEFAULT),
             disk: self.disk.unwrap_or(0),
             gpu: self.gpu,
+            gpu_milli: self.gpu_milli,
         }
     }
 
@@ -294,7 +314,7 @@ mod tests {
 
     #[test]
     fn the_first_lacking_resource_is_named() {
-        let have = Resources { cpu_milli: 1000, memory: 10, disk: 10, gpu: 0 };
+        let have = Resources { cpu_milli: 1000, memory: 10, disk: 10, gpu: 0, gpu_milli: 0 };
         assert_eq!(have.lacks(have), None);
         assert_eq!(
             have.lacks(Resources { memory: 11, gpu: 1, ..have }),

@@ -74,7 +74,7 @@ impl State {
             return Some("one of the job's tasks is a process, and no container".to_owned());
         }
         let reserved = spec.reserved();
-        if reserved.gpu > 0 {
+        if reserved.gpu_devices() > 0 {
             return Some("which GPUs a container has can't be known".to_owned());
         }
         let used = self.node_use(name);

@@ -76,7 +76,8 @@ impl State {
         node.resources.minus(used.resources).lacks(alloc.reserved).is_none()
             && self.exceeds_quota(project, self.projects.held(project), alloc.reserved).is_none()
             && !alloc.reserved_ports.iter().any(|port| used.ports.contains(port))
-            && !alloc.grant.gpus.iter().any(|gpu| used.gpus.contains(gpu))
+            && used.gpus.fits(&alloc.grant.gpus, alloc.reserved)
+            && self.avoided_nodes(&alloc.job).conflict(node).is_none()
             && self.networks.is_leased_to(alloc)
     }
 
@@ -108,7 +109,8 @@ impl State {
             || self.placement_block(project, self.projects.held(project), reserved).is_some()
             || self.projects.exclusion(project, node).is_some()
             || row.ports.len() != spec.ports().count()
-            || row.gpus.len() != reserved.gpu as usize
+            || row.gpus.len() != reserved.gpu_devices() as usize
+            || row.gpus.iter().any(|gpu| *gpu >= node.resources.gpu)
             || (spec.cluster_task().is_some() && self.networks.shortage(&row.node).is_some())
         {
             return None;
@@ -122,8 +124,7 @@ impl State {
             ports.insert(port.name.clone(), *number);
             reserved_ports.push((*number, port.protocol));
         }
-        let mut free = |gpu: &u32| *gpu < node.resources.gpu && used.gpus.insert(*gpu).is_none();
-        row.gpus.iter().all(&mut free).then_some((reserved, reserved_ports, ports))
+        used.gpus.fits(&row.gpus, reserved).then_some((reserved, reserved_ports, ports))
     }
 
     /// Adds or updates an allocation in its table and all indexes.
@@ -248,6 +249,9 @@ fn remove_from<K: Ord + Clone, V: Ord + Clone>(
 
 impl ApplyContext<'_> {
     pub(super) fn place(&mut self, placements: &Placements) -> Result<Reply, Rejected> {
+        if self.state.has_placement_rules(placements) {
+            return Ok(self.place_with_rules(placements));
+        }
         let (mut placed, mut refused) = (0, 0);
         for row in placements.rows() {
             // Rows that are too much for this entry are planned again.

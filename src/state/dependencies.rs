@@ -107,6 +107,7 @@ impl State {
                 self.needed_by.entry(needed.clone()).or_default().insert(id.clone());
             }
             self.join_group(&id, job.spec());
+            self.index_avoid_rules(&id, job.spec());
         }
         self.jobs.insert(id, job);
     }
@@ -125,6 +126,7 @@ impl State {
     fn unlink(&mut self, id: &JobId, spec: Option<&JobSpec>) {
         if let Some(spec) = spec {
             self.leave_group(id, spec);
+            self.unindex_avoid_rules(id, spec);
         }
         for needed in spec.into_iter().flat_map(JobSpec::needs) {
             if let Some(others) = self.needed_by.get_mut(needed) {

@@ -8,6 +8,7 @@ use super::backlog::Remainder;
 use super::dependencies::NeededBy;
 use super::expose::RouteOwners;
 use super::parts::RequestParts;
+use super::placement_rules::AvoidedBy;
 use super::projects::ProjectTable;
 use super::replies::StoredReply;
 use super::restore::StagedSnapshot;
@@ -62,6 +63,7 @@ macro_rules! define_state {
             pub(crate) needed_by: NeededBy,
             pub(crate) autoscaled: OrdSet<JobId>,
             pub(crate) groups: JobGroups,
+            pub(crate) avoided_by: AvoidedBy,
             pub(crate) route_owners: RouteOwners,
             /// Services, system jobs and workflows that should run and have templates,
             /// with the paths that those read.

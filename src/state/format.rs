@@ -36,7 +36,7 @@ pub const SECOND: u32 = 2;
 /// ZooKeeper's sessions or keep its tree, the origin of an imported tree, and the settings of its source;
 /// `max_unavailable` and `max_surge`, checks with `unhealthy_after` or any port, and places on proxies
 /// that are shared or waited for; `fetch`, `scratch`, shared networks of tasks, volumes of processes;
-/// reasons as values; exits of tasks, and incidents.
+/// reasons as values; exits of tasks, and incidents; shares and models of GPUs, `avoid` and `gang`.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;

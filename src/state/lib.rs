@@ -42,6 +42,7 @@ mod nodes;
 pub mod notifications;
 pub mod ownership;
 mod parts;
+mod placement_rules;
 pub mod projects;
 mod availability;
 pub mod query;
@@ -72,6 +73,7 @@ pub use self::event::{
 };
 pub use self::fields::State;
 pub use self::jobs::{Job, JobOutcome, JobVersion};
+pub use self::placement_rules::AvoidedNodes;
 pub use self::query::NodeUse;
 pub use self::rejected::{Rejected, RejectedCode};
 pub use self::replies::Reply;

@@ -9,6 +9,7 @@ use super::certificates::CertificateTable;
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{Allocation, Assignment, Desired};
+use crate::model::gpu::GpuUse;
 use crate::model::job::Protocol;
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
 use crate::model::node::Node;
@@ -25,7 +26,7 @@ pub struct NodeUse {
     /// Their host ports.
     pub ports: OrdSet<(u16, Protocol)>,
     /// The GPUs in use.
-    pub gpus: OrdSet<u32>,
+    pub gpus: GpuUse,
     /// The number of those that reserve no memory.
     pub unreserved: u32,
 }
@@ -36,7 +37,7 @@ impl NodeUse {
         self.resources = self.resources.plus(alloc.reserved);
         self.unreserved += u32::from(alloc.reserved.memory == 0);
         self.ports.extend(alloc.reserved_ports.iter().copied());
-        self.gpus.extend(alloc.grant.gpus.iter().copied());
+        self.gpus.reserve(&alloc.grant.gpus, alloc.reserved);
     }
 
     /// Removes an allocation.
@@ -46,9 +47,7 @@ impl NodeUse {
         for port in &alloc.reserved_ports {
             self.ports.remove(port);
         }
-        for gpu in &alloc.grant.gpus {
-            self.gpus.remove(gpu);
-        }
+        self.gpus.release(&alloc.grant.gpus, alloc.reserved);
     }
 }
 

@@ -220,6 +220,14 @@ pub const FOLLOW_UPS_MAX: usize = 100_000;
 
 /// Constraints under one key of `placement`.
 pub const PLACEMENT_RULES_MAX: usize = 64;
+/// Runs of a job with `gang`.
+pub const GANG_RUNS_MAX: u32 = 1000;
+/// Ports of all runs of a job with `gang`.
+pub const GANG_PORTS_MAX: usize = 8000;
+/// Models under `gpu_model`.
+pub const GPU_MODELS_MAX: usize = 16;
+/// Bytes of a model under `gpu_model`.
+pub const GPU_MODEL_BYTES_MAX: usize = 128;
 /// Different constraints with a regular expression in one job file.
 pub const JOB_FILE_PATTERNS_MAX: usize = 256;
 /// Constraints with a regular expression in a project's `nodes`, or of a job that adopts containers.

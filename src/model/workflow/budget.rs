@@ -62,7 +62,7 @@ impl Amount {
         Self::saturating(
             price("cpu") * reserved.cpu_milli as f64 / 1000.0
                 + price("memory") * reserved.memory as f64 / f64::from(1_u32 << 30)
-                + price("gpu") * f64::from(reserved.gpu),
+                + price("gpu") * reserved.gpu_amount(),
         )
     }
 

@@ -1,0 +1,36 @@
+//! Anti-affinity between jobs (`placement.avoid`), and the format of the scheduler's keys.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::constraint::NodeProperty;
+use super::job::{JobSpec, TaskSpec};
+use super::name::JobId;
+
+/// Keeps the replicas of two jobs apart.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AvoidRule {
+    /// The other job, of the same project.
+    pub job: JobId,
+    /// What their nodes must differ in. A node without it only conflicts with itself.
+    pub by: NodeProperty,
+}
+
+impl fmt::Display for AvoidRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.by {
+            NodeProperty::Name => write!(f, "placement.avoid {}", self.job.name),
+            by => write!(f, "placement.avoid {} by {by}", self.job.name),
+        }
+    }
+}
+
+impl JobSpec {
+    /// Whether it has `gang`, `avoid`, `gpu_model` or a share of a GPU.
+    pub(super) fn placement_needs_format_3(&self) -> bool {
+        let is_newer =
+            |task: &TaskSpec| task.resources.gpu_milli > 0 || !task.resources.gpu_model.is_empty();
+        self.placement.gang || !self.placement.avoid.is_empty() || self.all_tasks().any(is_newer)
+    }
+}
