@@ -31,6 +31,7 @@ replicas: 3                    # service: number of replicas to keep running
 # timeout: 10m                 # a run that takes longer is stopped [no limit]
 # completions: 5               # number of runs that have to succeed [1]
 # parallelism: 2               # maximum number of runs at the same time [all]
+# gang: true                   # instead of parallelism: all runs are placed at once, or none [false]
 # retries: 3                   # how often failed runs are rescheduled [0]
 
 # --- task -------------------------------------------------------------------------------------
@@ -130,7 +131,8 @@ resources:                     # reserved on the node
   cpu: 0.5                     # cores; idle ones can be used too [100m]
   memory: 256Mi                # also the limit, unless limits has one [64Mi, no limit]
   disk: 1Gi                    # written outside its volumes; also the limit [nothing, no limit]
-  gpu: 0                       # number of GPUs [0]
+  gpu: 0                       # number of GPUs, or a share of one: 0.25 [0]
+  # gpu_model: [A100, H100]    # only GPUs of these models [any]
 limits:                        # the most that the task may use
   cpu: 2                       # cores [no limit]
   memory: 1Gi                  # or unlimited; a task above it is killed and restarted
@@ -184,6 +186,9 @@ placement:
   # max_per: { attr.rack: 2 }  # the same for all nodes with one value of an attribute
   # same: [attr.zone]          # all replicas where the first one is, whatever its value
   # with: db                   # only on nodes where this job runs; or a list of jobs
+  # avoid:                     # away from the replicas of a job: its name, this map, or a list
+  #   job: reports
+  #   by: attr.zone            # what their nodes differ in [node.name]
   # together: shop             # on one node with all jobs of the project that say the same
 
 # --- policies ---------------------------------------------------------------------------------

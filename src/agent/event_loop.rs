@@ -597,7 +597,10 @@ impl EventLoop {
     }
 
     fn recount_gpus(&self) {
-        self.spec.send_if_modified(|spec| facts::recount_gpus(&self.config, &mut spec.resources));
+        self.spec.send_if_modified(|spec| {
+            let more = facts::recount_gpus(&self.config, &mut spec.resources);
+            (spec.resources.gpu > 0 && facts::add_gpu_model(&mut spec.attributes)) || more
+        });
     }
 
     async fn drop_engine_if_down(&mut self) {

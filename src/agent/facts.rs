@@ -10,6 +10,7 @@ use super::docker::EngineFacts;
 use super::error::AgentError;
 use crate::limits::{MAP_KEY_BYTES_MAX, NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX, NODE_TEXT_CHARS_MAX};
 use crate::model::agent::Config;
+use crate::model::gpu::MODEL_ATTRIBUTE;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;
 use crate::rpc::v1::NodeStats;
@@ -92,6 +93,7 @@ fn attributes(config: &Config) -> BTreeMap<String, String> {
         ("cpus".to_owned(), cores().to_string()),
         (NodeSpec::OPTIONS.to_owned(), "yes".to_owned()),
     ]);
+    add_gpu_model(&mut attributes);
     if config.allow_privileged {
         attributes.insert(NodeSpec::PRIVILEGED.to_owned(), "allowed".to_owned());
     }
@@ -114,12 +116,14 @@ fn resources(config: &Config) -> Resources {
         memory: memory_info().0.min(memory_limit.unwrap_or(u64::MAX)),
         disk: disk(&config.data_dir).map_or(0, |(total, _)| total),
         gpu: gpus(Path::new("/dev")),
+        gpu_milli: 0,
     };
     let offered = Resources {
         cpu_milli: overrides.cpu_milli.unwrap_or(detected.cpu_milli),
         memory: overrides.memory.unwrap_or(detected.memory),
         disk: overrides.disk.unwrap_or(detected.disk),
         gpu: overrides.gpu.unwrap_or(detected.gpu),
+        gpu_milli: 0,
     };
     offered.minus(*own)
 }
@@ -172,6 +176,27 @@ fn gpus(devices: &Path) -> u32 {
     };
     let count = entries.filter_map(|entry| number(entry.file_name())).count();
     u32::try_from(count).unwrap_or(NODE_GPUS_MAX).min(NODE_GPUS_MAX)
+}
+
+/// Adds the model of the GPUs unless it is set; returns whether it did.
+pub(super) fn add_gpu_model(attributes: &mut BTreeMap<String, String>) -> bool {
+    if attributes.contains_key(MODEL_ATTRIBUTE) {
+        return false;
+    }
+    let Some(model) = gpu_model(Path::new("/proc/driver/nvidia/gpus")) else { return false };
+    attributes.insert(MODEL_ATTRIBUTE.to_owned(), model);
+    true
+}
+
+/// The model of all GPUs; none if they differ, since a replica may get any of them.
+fn gpu_model(driver: &Path) -> Option<String> {
+    let mut models = fs::read_dir(driver).ok()?.flatten().map(|device| {
+        let text = fs::read_to_string(device.path().join("information")).ok()?;
+        Some(text.lines().find_map(|line| line.strip_prefix("Model:"))?.trim().to_owned())
+    });
+    let first = models.next()??;
+    let is_uniform = models.all(|other| other.as_ref() == Some(&first));
+    (is_uniform && first != "Unknown").then_some(first)
 }
 
 /// Measures the host's usage between two heartbeats.
@@ -249,6 +274,19 @@ mod tests {
         }
         let stats = HostUsage::new(&config).stats(3);
         assert!(stats.memory_used > 0 && stats.containers_running == 3);
+    }
+
+    #[test]
+    fn only_equal_gpus_have_a_model() {
+        let driver = tempfile::tempdir().unwrap();
+        for (bus, model, is_uniform) in
+            [("1", "Tesla T4", true), ("2", "Tesla T4", true), ("3", "A10", false)]
+        {
+            let device = driver.path().join(bus);
+            fs::create_dir(&device).unwrap();
+            fs::write(device.join("information"), format!("Model: \t {model}\nIRQ: 9\n")).unwrap();
+            assert_eq!(gpu_model(driver.path()).as_deref(), is_uniform.then_some(model));
+        }
     }
 
     #[test]

@@ -190,7 +190,7 @@ impl LaunchSpec {
         bind_address: IpAddr,
     ) -> Option<Self> {
         let spec = assignment.spec.tasks.iter().find(|spec| spec.name == *task)?.clone();
-        // GPUs are distributed in the order of the tasks.
+        // GPUs are distributed in the order of the tasks. Shares are all of the only device.
         let before: u32 = assignment
             .spec
             .tasks
@@ -204,7 +204,7 @@ impl LaunchSpec {
             .iter()
             .copied()
             .skip(before as usize)
-            .take(spec.resources.gpu as usize)
+            .take(spec.resources.reserved().gpu_devices() as usize)
             .collect::<Vec<_>>();
         let ports = published_ports(assignment, &spec);
         let others = assignment.spec.tasks.iter();
@@ -347,6 +347,9 @@ fn environment(
     if !order.gpus.is_empty() {
         let list = order.gpus.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         set("NVIDIA_VISIBLE_DEVICES", list.clone());
+        if order.spec.resources.gpu_milli > 0 {
+            set("ORCH_GPU_SHARE", order.spec.resources.reserved().gpu_amount().to_string());
+        }
         if order.spec.runtime == TaskRuntime::Process {
             // A process can access all GPUs; CUDA itself respects this variable.
             set("CUDA_VISIBLE_DEVICES", list);

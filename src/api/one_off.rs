@@ -122,8 +122,8 @@ fn check_job(state: &ClusterState, id: &JobId, job: &Job) -> Result<(), Problem>
 fn check_task(alloc: &Allocation, task: &TaskSpec) -> Result<(), Problem> {
     let why = if task.runtime == TaskRuntime::Process {
         "is a process, and has no container; remove --new".to_owned()
-    } else if alloc.ended() && (task.resources.gpu > 0 || task.options.secrets.identity) {
-        let what = if task.resources.gpu > 0 { "GPUs" } else { "an identity" };
+    } else if alloc.ended() && (task.resources.has_gpu() || task.options.secrets.identity) {
+        let what = if task.resources.has_gpu() { "GPUs" } else { "an identity" };
         format!("has {what} only while a replica is placed; first: orch restart {}", alloc.job)
     } else {
         return Ok(());

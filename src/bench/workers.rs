@@ -77,6 +77,7 @@ pub(super) async fn connect(
             memory: 64 << 30,
             disk: 1 << 40,
             gpu: 0,
+            gpu_milli: 0,
         },
         runtimes: BTreeSet::from(["process".to_owned()]),
         volume_roots: Vec::new(),

@@ -85,6 +85,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("memory", "resources.memory"),
     ("disk", "resources.disk"),
     ("gpu", "resources.gpu"),
+    ("gpu_model", "resources.gpu_model"),
+    ("avoid", "placement.avoid"),
     ("devices", "resources.gpu, for GPUs"),
     ("constraints", "placement.require"),
     ("require", "placement.require"),

@@ -48,7 +48,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas autoscale per completions parallelism", QUOTA),
     ("job", "priority", Bounded("`--max-priority`")),
-    ("job", "budget", Harmless),
+    ("job", "budget gang", Harmless),
     ("job", "labels", Bounded("a `marathon.id` counts for the project that had it first")),
     ("task", "entrypoint command args env_file ports networks resources limits deploy cpus config \
               tmpfs user working_dir stop_signal stop_grace_period cap_drop read_only pull_policy \
@@ -73,6 +73,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("networks", "subnets driver_opts", Needs(Engine, ALWAYS)),
     ("networks.subnets", "subnet gateway ip_range", Harmless),
     ("resources", "cpu memory disk gpu", QUOTA),
+    ("resources", "gpu_model", NODES),
     ("limits", "cpu", Harmless),
     ("limits", "memory", MEMORY),
     ("deploy", "resources", Harmless),
@@ -122,6 +123,8 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("autoscale.down", "stabilization step every", Harmless),
     ("placement", "spread max_per_node max_per same together", Harmless),
     ("placement", "require prefer with", NODES),
+    ("placement", "avoid", Bounded("jobs of the project")),
+    ("placement.avoid", "job by", Harmless),
     ("depends_on", "condition required restart", Harmless),
     ("restart", "attempts within delay condition", Harmless),
     ("reschedule", "attempts within delay factor", Harmless),

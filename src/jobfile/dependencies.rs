@@ -28,7 +28,12 @@ pub(super) struct DependencyReader<'r> {
 
 impl DependencyReader<'_> {
     /// Reads the name of another job: one of the same project, or `PROJECT/JOB`.
-    fn job(self, item: &Item<'_>, text: &str, report: &mut Diagnostics) -> Option<JobId> {
+    pub(super) fn job(
+        self,
+        item: &Item<'_>,
+        text: &str,
+        report: &mut Diagnostics,
+    ) -> Option<JobId> {
         // Without a valid project, the names are still checked.
         let own = self.project.cloned().unwrap_or_default();
         let job = match JobId::parse_relative(&own, text) {

@@ -123,6 +123,7 @@ pub(super) fn read_item(
         ..JobSpec::new(name?, kind?, tasks)
     };
     crate::autoscale::read(&fields, &mut spec, report);
+    crate::scheduling::read_gang(&fields, &mut spec, report);
     label_container(&mut spec);
     if !says_min_healthy {
         // Half of the deadline, so that a replica can count before it.
@@ -168,7 +169,8 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
 }
 
 /// Keys that have no effect on a workflow.
-const NOT_IN_WORKFLOWS: [&str; 13] = [
+const NOT_IN_WORKFLOWS: [&str; 14] = [
+    "gang",
     "autoscale",
     "replicas",
     "per",
@@ -211,7 +213,7 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
 }
 
 /// Keys for batch jobs only.
-const BATCH_ONLY: [&str; 4] = ["timeout", "completions", "parallelism", "retries"];
+const BATCH_ONLY: [&str; 5] = ["timeout", "gang", "completions", "parallelism", "retries"];
 
 fn kind(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<JobKind> {
     if ["replicas", "per", "autoscale"].map(|key| fields.lacks_value(report, key)).contains(&true) {
@@ -336,8 +338,11 @@ fn named_tasks(item: &Item<'_>, report: &mut Diagnostics) -> Vec<TaskSpec> {
     tasks
 }
 
-/// Refuses networks and volumes that tasks can't have in common.
+/// Refuses GPUs, networks and volumes that tasks can't have in common.
 pub(super) fn check_sharing(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Diagnostics) {
+    if let Some(problem) = crate::model::gpu::shares_problem(tasks) {
+        item.invalid(report, problem);
+    }
     let is_process = |task: &TaskSpec| task.runtime == TaskRuntime::Process;
     for task in tasks {
         let mut wrong = |key: &str, message: &str| {
@@ -448,7 +453,8 @@ pub(super) fn placement(
     reader: DependencyReader<'_>,
     report: &mut Diagnostics,
 ) -> Placement {
-    let wanted = "a map of require, prefer, spread, max_per_node, max_per, same, with, together";
+    let wanted =
+        "a map of require, prefer, spread, max_per_node, max_per, same, with, avoid, together";
     let Some(fields) = item.fields(report, wanted) else { return Placement::default() };
     fields.check_keys(report, keys::PLACEMENT, &[]);
     if kind == Some(JobKind::System) {
@@ -478,7 +484,7 @@ pub(super) fn placement(
         let wanted = "a subject, for example attr.zone";
         items.iter().filter_map(|item| item.parsed::<NodeProperty>(report, wanted)).collect()
     };
-    Placement {
+    let mut placement = Placement {
         require: require
             .iter()
             .filter_map(|item| {
@@ -497,7 +503,15 @@ pub(super) fn placement(
         together: fields
             .get("together")
             .and_then(|item| item.parsed::<GroupName>(report, "a name, for example shop")),
+        ..Placement::default()
+    };
+    if let Some(item) = fields.get("avoid") {
+        placement.avoid = crate::scheduling::read_avoid(&item, reader, report);
+        if let Some(rule) = placement.avoid.iter().find(|rule| placement.with.contains(&rule.job)) {
+            item.invalid(report, format!("{} is also under with; keep one of them", rule.job.name));
+        }
     }
+    placement
 }
 
 fn max_per(

@@ -51,6 +51,7 @@ pub(super) const JOB: &[Key] = &[
     ),
     key("completions", "batch jobs: the number of runs that have to succeed [default: 1]"),
     key("parallelism", "batch jobs: the maximum number of runs at the same time [default: all]"),
+    key("gang", "batch jobs: true places all runs at once, or none [default: false]"),
     key("retries", "batch jobs: how often failed runs are rescheduled [default: 0]"),
     key(
         "replicas_owner",
@@ -360,7 +361,8 @@ pub(super) const RESOURCES: &[Key] = &[
     key_with_aliases("cpu", &["cpus"], "cores: 0.5 or 500m"),
     key("memory", "bytes, for example 256Mi"),
     key("disk", "bytes written outside its volumes, for example 1Gi"),
-    key("gpu", "number of GPUs"),
+    key("gpu", "number of GPUs, or a share of one: 0.25"),
+    key("gpu_model", "a model of GPUs, or a list: only nodes with one of them"),
 ];
 
 /// Keys of `limits`.
@@ -567,6 +569,7 @@ pub(super) const PLACEMENT: &[Key] = &[
     key("max_per", "the same for all nodes with one value of an attribute: { attr.rack: 2 }"),
     key("same", "a list of attributes in which the nodes of all replicas are equal: attr.zone"),
     key("with", "a job, or a list: only nodes that have a replica of each"),
+    key("avoid", "a job, { job: db, by: attr.zone }, or a list: only nodes away from its replicas"),
     key("together", "a name: all replicas of the project's jobs with the same one run on one node"),
 ];
 
@@ -726,6 +729,7 @@ pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
         ("autoscale.up", autoscale::PACE),
         ("autoscale.down", autoscale::PACE),
         ("placement", PLACEMENT),
+        ("placement.avoid", crate::scheduling::AVOID),
         ("depends_on", DEPENDENCY),
         ("restart", RESTART),
         ("reschedule", RESCHEDULE),

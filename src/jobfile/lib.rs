@@ -41,6 +41,7 @@ mod reader;
 mod resources;
 mod run_keys;
 mod schedule;
+mod scheduling;
 mod secrets;
 mod step_checks;
 mod step_options;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::keys;
-use crate::limits::{NODE_GPUS_MAX, TASK_MEMORY_BYTES_MIN, TASK_PIDS_MAX};
+use crate::limits::{TASK_MEMORY_BYTES_MIN, TASK_PIDS_MAX};
 use crate::model::expression::text::has_expression;
 use crate::model::resources::{ByteSize, ResourceRequest};
 use crate::model::workflow::parse_cores;
@@ -83,13 +83,13 @@ pub(super) fn read(
 
     let pids = inside(&places.deploy_limits, "pids")
         .and_then(|item| item.number(report, 1..=TASK_PIDS_MAX));
-    let request = ResourceRequest {
+    let mut request = ResourceRequest {
         disk: inside(&places.own, "disk").and_then(|item| item.bytes(report, 1)),
-        gpu: inside(&places.own, "gpu")
-            .and_then(|item| item.number_u32(report, 0..=NODE_GPUS_MAX))
-            .unwrap_or(0),
         ..request
     };
+    if let Some(own) = &places.own {
+        crate::scheduling::read_gpus(own, &mut request, report);
+    }
     (request, pids)
 }
 

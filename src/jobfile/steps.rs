@@ -435,7 +435,11 @@ fn run_task(
     let placement = fields.get("placement").map(|item| {
         let reader =
             crate::dependencies::DependencyReader { project: Some(context.project), name: None };
-        crate::job::placement(&item, None, reader, report)
+        let placement = crate::job::placement(&item, None, reader, report);
+        if !placement.avoid.is_empty() {
+            item.invalid(report, "avoid applies to the whole job; move it to the job's placement");
+        }
+        placement
     });
     let heartbeat = fields.get("heartbeat");
     let mut spec = context.job(crate::step_options::tasks(task, fields, report));

@@ -16,6 +16,7 @@ mod options;
 mod policies;
 mod refusals;
 mod schedules;
+mod scheduling;
 mod workflows;
 
 /// The problems of a text as `line:column: field: message`.

@@ -47,6 +47,9 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
             if parallelism != completions {
                 put(&mut file, "parallelism", json!(parallelism));
             }
+            if spec.placement.gang {
+                put(&mut file, "gang", json!(true));
+            }
             if retries != 0 {
                 put(&mut file, "retries", json!(retries));
             }
@@ -273,8 +276,9 @@ fn resources(wanted: &ResourceRequest) -> Value {
     let memory = wanted.memory_reserved.or(wanted.memory).filter(|bytes| *bytes > 0);
     put_unless_empty(&mut map, "memory", memory.map_or(Value::Null, bytes));
     put_unless_empty(&mut map, "disk", wanted.disk.map_or(Value::Null, bytes));
-    if wanted.gpu > 0 {
-        put(&mut map, "gpu", json!(wanted.gpu));
+    if wanted.has_gpu() || !wanted.gpu_model.is_empty() {
+        put(&mut map, "gpu", cores(wanted.reserved().gpu_total_milli()));
+        put_unless_empty(&mut map, "gpu_model", json!(wanted.gpu_model));
     }
     Value::Object(map)
 }
@@ -573,6 +577,7 @@ pub(crate) fn placement(spec: &JobSpec) -> Value {
     put_unless_empty(&mut map, "same", json!(placement.same));
     let with = placement.with.iter().map(|job| job.relative_to(&spec.project)).collect();
     put_unless_empty(&mut map, "with", texts(with));
+    put_unless_empty(&mut map, "avoid", crate::scheduling::write_avoid(&placement.avoid));
     put_unless_empty(&mut map, "together", json!(placement.together));
     Value::Object(map)
 }

@@ -48,6 +48,7 @@ pub const PAGES: &[Page] = pages![
     "autoscaling"
     "alerts"
     "jobs"
+    "scheduling"
     "fetch"
     "compose"
     "deployments"

@@ -3,7 +3,7 @@
 //! An amount is a fixed-point number, `gpu` plus `gpu_milli`, so that whole devices are stored as
 //! in format 2. A replica has whole devices or a share of one, never both.
 
-use super::job::JobSpec;
+use super::job::{JobSpec, TaskSpec};
 use super::node::NodeSpec;
 use super::resources::{ResourceRequest, Resources};
 use crate::limits::NODE_GPUS_MAX;
@@ -72,6 +72,16 @@ pub fn parse_gpus(text: &str) -> Result<(u32, u32), String> {
                  in steps of 0.001, for example 0.25"
             )
         })
+}
+
+/// Why the tasks of a replica can't have their shares, if so.
+pub fn shares_problem(tasks: &[TaskSpec]) -> Option<&'static str> {
+    let total: u64 = tasks.iter().map(|task| task.resources.reserved().gpu_total_milli()).sum();
+    let has_share = tasks.iter().any(|task| task.resources.gpu_milli > 0);
+    (has_share && total > u64::from(DEVICE_MILLI)).then_some(
+        "with a share of a GPU, all tasks use one device; lower the sum of resources.gpu to 1, or \
+         use whole devices",
+    )
 }
 
 /// The reserved thousandths of each device of a node, up to the last one in use.

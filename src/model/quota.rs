@@ -82,6 +82,11 @@ impl Measure {
         if self == Self::Cpu { amount as f64 / 1000.0 } else { amount as f64 }
     }
 
+    /// Its amount in `resources` in the unit of the API, with shares of GPUs.
+    pub fn number_in(self, resources: Resources) -> f64 {
+        if self == Self::Gpu { resources.gpu_amount() } else { self.number(self.of(resources)) }
+    }
+
     /// Formats an amount: `0.5`, `8Gi`.
     pub fn format_amount(self, amount: u64) -> String {
         match self {

@@ -32,13 +32,20 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     if waits_for(pass.state, job).is_some() {
         return;
     }
+    let is_complete = |alloc: &Allocation| alloc.status == AllocStatus::Complete;
+    let covered = places
+        .range(..completions)
+        .map(|(_, place)| place)
+        .filter(|place| !place.new.is_empty() || place.last_new.is_some_and(is_complete));
+    let gang_missing = job.spec().placement.gang.then(|| completions as usize - covered.count());
+    let first_request = pass.requests.len();
     for index in 0..completions {
         if live >= parallelism {
-            return;
+            break;
         }
         let place = places.entry(index).or_default();
         let busy = place.desired().next().is_some() || !place.stopping.is_empty();
-        let done = place.last_new.is_some_and(|last| last.status == AllocStatus::Complete);
+        let done = place.last_new.is_some_and(is_complete);
         if busy || done || is_backing_off(pass, place.refused) {
             continue;
         }
@@ -64,6 +71,10 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             now: pass.inputs.now,
             step: None,
         });
+    }
+    // A gang waits until all its missing runs are due.
+    if gang_missing.is_some_and(|missing| pass.requests.len() < first_request + missing) {
+        pass.requests.truncate(first_request);
     }
 }
 

@@ -29,6 +29,7 @@ mod images;
 mod placement;
 mod pools;
 mod property;
+mod scheduling;
 mod sets;
 mod shares;
 mod shortage;

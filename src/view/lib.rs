@@ -84,12 +84,21 @@ pub struct Resources {
     pub memory: u64,
     /// Bytes.
     pub disk: u64,
-    /// Whole devices.
+    /// Whole devices, rounded up.
     pub gpu: u32,
+    /// The same exactly, in thousandths of a device.
+    #[serde(default)]
+    pub gpu_milli: u64,
 }
 
 impl From<crate::model::resources::Resources> for Resources {
     fn from(from: crate::model::resources::Resources) -> Self {
-        Self { cpu_milli: from.cpu_milli, memory: from.memory, disk: from.disk, gpu: from.gpu }
+        Self {
+            cpu_milli: from.cpu_milli,
+            memory: from.memory,
+            disk: from.disk,
+            gpu: from.gpu_devices(),
+            gpu_milli: from.gpu_total_milli(),
+        }
     }
 }

@@ -59,6 +59,7 @@ mod rest;
 mod retry;
 mod rollouts;
 mod room;
+mod scheduling;
 mod secrets;
 mod security;
 mod server;

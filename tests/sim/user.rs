@@ -175,12 +175,17 @@ pub fn version(job: u64, good: bool) -> UserRequest {
     let word = if good { "serve" } else { FAILS };
     let port = if is_fixed(job) { json!({ "host": 8080 }) } else { json!("auto") };
     let replace_after = if below(3) == 0 { millis(10_000) } else { "0s".to_owned() };
+    let gpu = match job {
+        0 => 1.0,
+        1 => 0.3,
+        _ => 0.0,
+    };
     let mut body = json!({
         "job": job_id(job).name.to_string(),
         "replicas": replicas(job),
         "command": [word, below(1000).to_string()],
         "ports": { "http": port },
-        "resources": { "cpu": 0.4, "memory": "256Mi", "gpu": u64::from(job == 0) },
+        "resources": { "cpu": 0.4, "memory": "256Mi", "gpu": gpu },
         "stop_grace_period": "2500ms",
         "healthcheck": { "command": ["check"], "interval": "400ms", "start_period": "5s" },
         "restart": { "attempts": below(2), "within": "1m", "delay": "500ms" },
@@ -198,11 +203,13 @@ pub fn version(job: u64, good: bool) -> UserRequest {
 /// Submits a batch job.
 pub fn batch() -> UserRequest {
     let completions = 1 + below(4);
+    let parallelism = 1 + below(completions);
     let body = json!({
         "job": BATCH,
         "command": [WORKS, (500 + below(6000)).to_string()],
         "completions": completions,
-        "parallelism": 1 + below(completions),
+        "parallelism": parallelism,
+        "gang": parallelism == completions && completions > 1,
         "retries": 50,
         "resources": { "cpu": 0.2, "memory": "64Mi" },
         "stop_grace_period": "1s",

@@ -132,7 +132,10 @@ impl JobAdvisor {
                 && sizing::is_idle(cpu, of(&series.received));
             job_days = job_days.min(days);
             for measure in Measure::NODE_RESOURCES {
-                cost += self.monthly(measure, measure.of(reserved), replicas);
+                cost += match measure {
+                    Measure::Gpu => self.monthly(measure, 1, replicas) * reserved.gpu_amount(),
+                    _ => self.monthly(measure, measure.of(reserved), replicas),
+                };
             }
             let throttled = of(&series.throttled).get(self.cpu_limit_since(job, task)..);
             let cores = Allowance { reserved: reserved.cpu_milli, limit: task.resources.cpu_milli };

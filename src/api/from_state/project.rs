@@ -40,10 +40,13 @@ pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> Proj
     let quota = Measure::ALL.iter().map(|measure| {
         let number = |amount| measure.number(amount);
         let row = QuotaRow {
-            reserved: number(state.reserved_by(name, *measure)),
+            reserved: match measure {
+                Measure::Gpu => state.projects().held(name).resources.gpu_amount(),
+                _ => number(state.reserved_by(name, *measure)),
+            },
             borrowed: Measure::NODE_RESOURCES
                 .contains(measure)
-                .then(|| number(measure.of(borrowed))),
+                .then(|| measure.number_in(borrowed)),
             guaranteed: settings.guaranteed.get(*measure).map(number),
             guaranteed_now: cover.guarantee.get(*measure).map(number),
             max: settings.max.get(*measure).map(number),

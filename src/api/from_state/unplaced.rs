@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::constraint::{Constraint, NodeProperty};
+use crate::model::gpu::DEVICE_MILLI;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ByteSize, ResourceKind, Resources};
@@ -85,7 +86,11 @@ pub(super) fn port_owner(state: &State, refusals: &NodeRefusals) -> String {
 fn describe_refusal(state: &State, spec: &JobSpec, refusal: &NodeRefusal) -> Option<String> {
     let needs = spec.reserved();
     match refusal {
-        NodeRefusal::Constraint { .. } => Some(unmatched_constraints(state, spec)),
+        NodeRefusal::Constraint { .. } => {
+            // If a node meets all of `require`, another rule is the reason.
+            let meets = |node: &Node| spec.placement.require.iter().all(|rule| rule.holds(node));
+            (!state.nodes().any(|node| meets(node))).then(|| unmatched_constraints(state, spec))
+        }
         NodeRefusal::TooSmall { resource } => {
             let total_of = |node: &Node| part(node.resources, *resource);
             let node = state.nodes().max_by_key(|node| total_of(node))?;
@@ -95,7 +100,14 @@ fn describe_refusal(state: &State, spec: &JobSpec, refusal: &NodeRefusal) -> Opt
         }
         NodeRefusal::NoCapacity { resource } => {
             let left = |node: &Node| {
-                part(node.resources.minus(state.node_use(&node.name).resources), *resource)
+                let used = state.node_use(&node.name);
+                let free = (0..node.resources.gpu).map(|device| u64::from(used.gpus.free(device)));
+                match resource {
+                    // The free shares of several devices don't add up.
+                    ResourceKind::Gpu if needs.gpu <= 1 => free.max().unwrap_or(0),
+                    ResourceKind::Gpu => free.filter(|free| *free == u64::from(DEVICE_MILLI)).sum(),
+                    _ => part(node.resources.minus(used.resources), *resource),
+                }
             };
             let node = state.nodes().max_by_key(|node| left(node))?;
             let needs = amount(*resource, part(needs, *resource));
@@ -166,7 +178,7 @@ fn part(all: Resources, kind: ResourceKind) -> u64 {
         ResourceKind::Cpu => all.cpu_milli,
         ResourceKind::Memory => all.memory,
         ResourceKind::Disk => all.disk,
-        ResourceKind::Gpu => u64::from(all.gpu),
+        ResourceKind::Gpu => all.gpu_total_milli(),
     }
 }
 
@@ -181,12 +193,11 @@ fn amount(kind: ResourceKind, of: u64) -> String {
 
 fn format_quantity(kind: ResourceKind, of: u64) -> String {
     match kind {
-        ResourceKind::Cpu => {
+        ResourceKind::Cpu | ResourceKind::Gpu => {
             let cores = format!("{:.3}", of as f64 / 1000.0);
             cores.trim_end_matches('0').trim_end_matches('.').to_owned()
         }
         ResourceKind::Memory | ResourceKind::Disk => ByteSize(of).to_string(),
-        ResourceKind::Gpu => of.to_string(),
     }
 }
 

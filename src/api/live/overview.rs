@@ -243,6 +243,7 @@ fn add(sum: &mut Resources, more: &Resources) {
     sum.memory += more.memory;
     sum.disk += more.disk;
     sum.gpu += more.gpu;
+    sum.gpu_milli += more.gpu_milli;
 }
 
 fn note(

@@ -307,6 +307,7 @@ async fn nodes(
             memory: number(&memory_all) as u64,
             disk: number(&disk_all) as u64,
             gpu: 0,
+            gpu_milli: 0,
         };
         let history = histories.get(&name).cloned();
         let state = labels.get("state").to_owned();

@@ -63,7 +63,8 @@ pub(super) fn joined(count: usize, separator: &str, each: impl Fn(usize) -> Stri
 }
 
 pub(super) fn node(number: usize) -> NodeSpec {
-    let resources = Resources { cpu_milli: 1 << 40, memory: 1 << 60, disk: 1 << 60, gpu: 0 };
+    let resources =
+        Resources { cpu_milli: 1 << 40, memory: 1 << 60, disk: 1 << 60, gpu: 0, gpu_milli: 0 };
     NodeSpec { resources, agent_id: 1, ..Node::example(&format!("n{number}")).spec }
 }
 

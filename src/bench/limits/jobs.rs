@@ -187,6 +187,14 @@ pub(super) const CASES: &[Case] = &[
         cluster.apply([submit(spec(&format!("{{ job: web, image: a, replicas: {replicas} }}")))]);
         place("web", (0..replicas).map(|index| (index as u32, index % nodes, None)))
     }),
+    case("a gang of 1,000 runs that avoids 100,000 replicas", |cluster| {
+        cluster.fleet();
+        let (runs, free) = (cluster.size(1000), 5000);
+        let keys = format!("completions: {runs}, gang: true, placement: {{ avoid: web }}");
+        let gang = submit(spec(&format!("{{ job: gang, image: a, {keys} }}")));
+        cluster.apply([Command::RegisterNode { spec: node(free) }, gang]);
+        place("gang", (0..runs as u32).map(|index| (index, free, None)))
+    }),
     case("a full command, of 100,000 replicas with a minimum", |cluster| {
         let stops =
             max_stop_allocs(cluster).into_iter().map(|id| (id, StopReason::Updated)).collect();

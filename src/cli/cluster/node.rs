@@ -12,7 +12,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::observe::ps;
-use crate::output::format::{age, bytes, cores, or_dash, printable, resources, share};
+use crate::output::format::{age, bytes, cores, gpus, or_dash, printable, resources, share};
 use crate::output::{Cell, Output};
 use crate::view::node::{EligibilityRequest, NodeRow, NodeStatus};
 use crate::view::query::{List, Read};
@@ -182,7 +182,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
         if output.is_wide() {
             cells.extend([
                 share(bytes(used.disk), bytes(has.disk)).into(),
-                share(used.gpu.to_string(), has.gpu.to_string()).into(),
+                share(gpus(used), gpus(has)).into(),
                 row.runtimes.join(",").into(),
                 row.version.clone().into(),
                 row.id.clone().into(),

@@ -71,6 +71,11 @@ pub(crate) fn share(used: String, all: String) -> String {
     format!("{used}/{all}")
 }
 
+/// Formats GPUs: `2`, `0.25`. Servers of release 0.2.0 send only whole devices.
+pub(crate) fn gpus(r: &Resources) -> String {
+    if r.gpu_milli == 0 { r.gpu.to_string() } else { cores(r.gpu_milli) }
+}
+
 /// All resources of a node or a replica in one line.
 pub(crate) fn resources(r: &Resources) -> String {
     let mut parts =
@@ -79,7 +84,7 @@ pub(crate) fn resources(r: &Resources) -> String {
         parts.push(format!("disk {}", bytes(r.disk)));
     }
     if r.gpu > 0 {
-        parts.push(format!("gpu {}", r.gpu));
+        parts.push(format!("gpu {}", gpus(r)));
     }
     parts.join(", ")
 }

@@ -105,7 +105,7 @@ fn amounts(task: &TaskSpec) -> Value {
     let reserved = task.resources.reserved();
     json!({
         "cpus": number(reserved.cpu_milli as f64 / 1000.0), "mem": mib(reserved.memory),
-        "disk": mib(reserved.disk), "gpus": reserved.gpu,
+        "disk": mib(reserved.disk), "gpus": reserved.gpu_devices(),
     })
 }
 

@@ -187,7 +187,9 @@ fn resources(
         merged = merged.with_memory(Some(now.memory), own.or(new.memory));
     }
     merged.disk = if old.disk == new.disk { base.disk } else { new.disk };
-    merged.gpu = if old.gpu == new.gpu { base.gpu } else { new.gpu };
+    if old.gpu != new.gpu {
+        (merged.gpu, merged.gpu_milli) = (new.gpu, 0);
+    }
     merged
 }
 

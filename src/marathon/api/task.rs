@@ -352,7 +352,7 @@ impl<'t> MarathonTaskView<'t> {
     /// As an entry of `instances` in the status of a pod.
     pub fn of_pod(&self) -> Value {
         let (alloc, instance, at) = (self.alloc, self.instance(), Time(self.alloc.changed_at));
-        let amounts = |of: crate::model::resources::Resources| json!({ "cpus": of.cpu_milli as f64 / 1000.0, "mem": of.memory >> 20, "disk": of.disk >> 20, "gpus": of.gpu });
+        let amounts = |of: crate::model::resources::Resources| json!({ "cpus": of.cpu_milli as f64 / 1000.0, "mem": of.memory >> 20, "disk": of.disk >> 20, "gpus": of.gpu_devices() });
         let container = |task: &TaskSpec| {
             let known = alloc.tasks.get(&task.name);
             let healthy =

@@ -1,8 +1,9 @@
 //! Evaluates the expressions in the `resources` of a step.
 
 use super::TaskStep;
-use crate::limits::{NODE_GPUS_MAX, TASK_CORES_MAX, TASK_MEMORY_BYTES_MIN};
+use crate::limits::{TASK_CORES_MAX, TASK_MEMORY_BYTES_MIN};
 use crate::model::expression::{Scope, text};
+use crate::model::gpu::parse_gpus;
 use crate::model::resources::{ByteSize, ResourceRequest};
 
 /// Reads a number of cores, and returns thousandths.
@@ -52,9 +53,8 @@ fn with_amount(request: ResourceRequest, key: &str, text: &str) -> Result<Resour
         }
         "disk" => ResourceRequest { disk: Some(parse_size(text, 1)?), ..request },
         _ => {
-            let gpu = text.parse::<u32>().ok().filter(|count| *count <= NODE_GPUS_MAX);
-            let gpu = gpu.ok_or_else(|| format!("{text:?} must be 0 to {NODE_GPUS_MAX}"))?;
-            ResourceRequest { gpu, ..request }
+            let (gpu, gpu_milli) = parse_gpus(text)?;
+            ResourceRequest { gpu, gpu_milli, ..request }
         }
     })
 }

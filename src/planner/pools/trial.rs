@@ -37,7 +37,13 @@ fn expected_node(spec: &PoolSpec, status: &PoolStatus, name: &NodeName) -> NodeS
         attributes: [NodeSpec::OPTIONS, NodeSpec::PRIVILEGED]
             .map(|key| (key.to_owned(), "true".to_owned()))
             .into(),
-        resources: Resources { cpu_milli: 1 << 20, memory: 1 << 44, disk: 1 << 48, gpu: 64 },
+        resources: Resources {
+            cpu_milli: 1 << 20,
+            memory: 1 << 44,
+            disk: 1 << 48,
+            gpu: 64,
+            gpu_milli: 0,
+        },
         volume_roots: vec!["/".to_owned()],
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Node::example("n").spec

@@ -28,7 +28,8 @@ impl World {
         let mut world = Self { state: State::default(), now: Timestamp(1_000_000) };
         for (i, cpu) in cpus.iter().enumerate() {
             let mut node = Node::example(&format!("n{i}"));
-            node.resources = Resources { cpu_milli: *cpu, memory: 8 << 30, disk: 1 << 40, gpu: 0 };
+            node.resources =
+                Resources { cpu_milli: *cpu, memory: 8 << 30, disk: 1 << 40, gpu: 0, gpu_milli: 0 };
             node.attributes.insert("zone".into(), ["a", "b", "c"][i % 3].into());
             world.apply(Command::RegisterNode { spec: node.spec });
         }

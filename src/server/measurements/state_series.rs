@@ -139,7 +139,7 @@ fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
             let (sum, one) = (jobs.entry(&alloc.job).or_default(), alloc.reserved);
             sum[0] += part * one.cpu_milli as f64 / 1000.0;
             sum[1] += part * one.memory as f64;
-            sum[2] += part * f64::from(one.gpu);
+            sum[2] += part * one.gpu_amount();
         }
     }
     let group = |(id, sums): &(&JobId, [f64; 3])| {

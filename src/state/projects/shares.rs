@@ -35,9 +35,9 @@ pub enum PlacementBlock {
         measure: Measure,
         /// The maximum.
         max: u64,
-        /// What it has reserved.
+        /// What it has reserved; of GPUs, thousandths.
         held: u64,
-        /// What the replica needs.
+        /// What the replica needs, in the same unit.
         requested: u64,
     },
 }
@@ -53,8 +53,11 @@ impl fmt::Display for PlacementBlock {
             }
             Self::State(project, state) => write!(f, "project {project} is {state}"),
             Self::Quota { project, measure, max, held, requested: wanted } => {
-                let [max, held, wanted] =
-                    [max, held, wanted].map(|amount| measure.format_amount(*amount));
+                let max = measure.format_amount(*max);
+                let [held, wanted] = [*held, *wanted].map(|amount| match measure {
+                    Measure::Gpu => (amount as f64 / 1000.0).to_string(),
+                    _ => measure.format_amount(amount),
+                });
                 write!(
                     f,
                     "the quota of project {project} is max {measure}={max}: {held} reserved, and a \
@@ -132,7 +135,10 @@ impl State {
     ) -> Option<PlacementBlock> {
         let more = QuotaUsage::one(replica);
         let (measure, max) = self.projects.get(name)?.settings.max.exceeded(held, more)?;
-        let (held, wanted) = (held.of(measure), more.of(measure));
+        let [held, wanted] = [held, more].map(|usage| match measure {
+            Measure::Gpu => usage.resources.gpu_total_milli(),
+            _ => usage.of(measure),
+        });
         Some(PlacementBlock::Quota { project: name.clone(), measure, max, held, requested: wanted })
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Cell, Run};
 use crate::limits::{CELL_BYTES, STEP_SIZES_MAX};
+use crate::model::gpu::shares_problem;
 use crate::model::job::JobSpec;
 use crate::model::policy::PolicyCheck;
 use crate::model::reason::Reason;
@@ -59,6 +60,9 @@ impl ApplyContext<'_> {
         if known.is_none() {
             let mut spec = (*task.spec).clone();
             spec.tasks[main].resources = request;
+            if let Some(problem) = shares_problem(&spec.tasks) {
+                return Err(refused(problem.to_owned()));
+            }
             let bytes = work::of(&spec);
             self.work.add(2 * bytes);
             let of_size = |check: &PolicyCheck| matches!(check, PolicyCheck::Largest(_));

@@ -1,0 +1,126 @@
+//! Reads and writes `gpu`, `gpu_model`, `placement.avoid` and `gang`.
+
+use serde_json::{Value, json};
+
+use crate::dependencies::DependencyReader;
+use crate::keys::{Key, key};
+use crate::limits::{
+    GANG_PORTS_MAX, GANG_RUNS_MAX, GPU_MODEL_BYTES_MAX, GPU_MODELS_MAX, PLACEMENT_RULES_MAX,
+};
+use crate::model::constraint::NodeProperty;
+use crate::model::gpu::parse_gpus;
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::placement::AvoidRule;
+use crate::model::resources::ResourceRequest;
+use crate::reader::{Diagnostics, Fields, Item};
+use crate::tree::Value as Tree;
+
+/// Keys of a rule in `placement.avoid`.
+pub(super) const AVOID: &[Key] = &[
+    key("job", "another job of the project"),
+    key("by", "what their nodes must differ in, for example attr.zone [default: node.name]"),
+];
+
+const EXPECTED_RULE: &str = "a job, { job: db, by: attr.zone }, or a list of these";
+
+/// Reads the keys for GPUs in `resources`.
+pub(super) fn read_gpus(
+    resources: &Fields<'_>,
+    request: &mut ResourceRequest,
+    report: &mut Diagnostics,
+) {
+    let amount = resources.get("gpu").and_then(|item| {
+        let text = item.text(report, "a number, for example 1 or 0.25")?;
+        parse_gpus(&text).map_err(|why| item.invalid(report, why)).ok()
+    });
+    (request.gpu, request.gpu_milli) = amount.unwrap_or_default();
+    let Some(list) = resources.get("gpu_model") else { return };
+    let wanted = "a model or a list, for example [ A100, H100 ]";
+    for item in list.list_or_one(report, GPU_MODELS_MAX, wanted).unwrap_or_default() {
+        let Some(model) = item.text(report, wanted) else { continue };
+        let is_valid = model.len() <= GPU_MODEL_BYTES_MAX
+            && model.contains(char::is_alphanumeric)
+            && !model.contains(|c: char| c.is_control() || ",|$*".contains(c));
+        if !is_valid {
+            item.invalid(report, format!("is not the name of a model; use {wanted}"));
+        }
+        request.gpu_model.push(model);
+    }
+    if resources.get("gpu").is_none() {
+        list.invalid(report, "needs gpu; add for example gpu: 1");
+    }
+}
+
+/// Reads `placement.avoid`.
+pub(super) fn read_avoid(
+    item: &Item<'_>,
+    reader: DependencyReader<'_>,
+    report: &mut Diagnostics,
+) -> Vec<AvoidRule> {
+    if matches!(item.node.value, Tree::Map(_)) {
+        return avoid_rule(item, reader, report).into_iter().collect();
+    }
+    let items = item.list_or_one(report, PLACEMENT_RULES_MAX, EXPECTED_RULE).unwrap_or_default();
+    let mut rules: Vec<_> =
+        items.iter().filter_map(|item| avoid_rule(item, reader, report)).collect();
+    rules.sort();
+    rules.dedup();
+    rules
+}
+
+fn avoid_rule(
+    item: &Item<'_>,
+    reader: DependencyReader<'_>,
+    report: &mut Diagnostics,
+) -> Option<AvoidRule> {
+    let mut by = NodeProperty::Name;
+    let name = if matches!(item.node.value, Tree::Map(_)) {
+        let fields = item.fields(report, EXPECTED_RULE)?;
+        fields.check_keys(report, AVOID, &[]);
+        if let Some(subject) = fields.get("by") {
+            by = subject.parsed::<NodeProperty>(report, "a subject, for example attr.zone")?;
+        }
+        let Some(job) = fields.get("job") else {
+            fields.missing(report, "job", "name the job to avoid");
+            return None;
+        };
+        job.text(report, "the name of a job")?
+    } else {
+        item.text(report, EXPECTED_RULE)?
+    };
+    if reader.name.is_some_and(|own| own.as_str() == name) {
+        item.invalid(report, format!("names {name} itself; use max_per_node: 1, or max_per"));
+        return None;
+    }
+    let job = reader.job(item, &name, report)?;
+    if reader.project.is_some_and(|own| *own != job.project) {
+        item.invalid(report, format!("{name} is in another project; use placement.require"));
+    }
+    Some(AvoidRule { job, by })
+}
+
+/// Writes `placement.avoid`.
+pub(super) fn write_avoid(rules: &[AvoidRule]) -> Value {
+    let one = |rule: &AvoidRule| match &rule.by {
+        NodeProperty::Name => json!(rule.job.name.as_str()),
+        by => json!({ "job": rule.job.name.as_str(), "by": by.to_string() }),
+    };
+    Value::Array(rules.iter().map(one).collect())
+}
+
+/// Reads `gang` of a batch job.
+pub(super) fn read_gang(fields: &Fields<'_>, spec: &mut JobSpec, report: &mut Diagnostics) {
+    let JobKind::Batch { completions, parallelism, .. } = spec.kind else { return };
+    let Some(item) = fields.get("gang") else { return };
+    if item.boolean(report) != Some(true) {
+        return;
+    }
+    spec.placement.gang = true;
+    if parallelism < completions {
+        item.invalid(report, "starts all runs at once; remove parallelism");
+    } else if completions > GANG_RUNS_MAX {
+        item.invalid(report, format!("allows at most {GANG_RUNS_MAX} runs; lower completions"));
+    } else if completions as usize * spec.ports().count() > GANG_PORTS_MAX {
+        item.invalid(report, format!("allows {GANG_PORTS_MAX} ports in all runs; remove some"));
+    }
+}

@@ -1,0 +1,176 @@
+//! Scenarios of gangs, shared GPUs and `placement.avoid`.
+
+use super::*;
+use crate::jobfile::{Format, read};
+use crate::model::project::SettingsPatch;
+use crate::model::quota::Measure;
+use crate::state::format::FORMAT;
+use crate::state::projects::ProjectChange;
+
+/// Nodes with four cores and two GPUs, in the zones a, b, c, a. The first one has A100s.
+fn with_gpus(nodes: u32) -> Cluster {
+    let mut cluster = Cluster::new(nodes);
+    cluster.apply(Command::RaiseFormat { format: FORMAT });
+    for (at, node) in cluster.state.clone().nodes().enumerate() {
+        let mut spec = node.spec.clone();
+        let model = if at == 0 { "NVIDIA A100-SXM4-80GB" } else { "NVIDIA A10" };
+        spec.attributes.insert("gpu.model".into(), model.into());
+        spec.resources.gpu = 2;
+        spec.version = "0.3.0".into();
+        cluster.apply(Command::RegisterNode { spec });
+    }
+    cluster
+}
+
+fn spec_of(keys: &str) -> JobSpec {
+    let image = if keys.contains("tasks") { "" } else { "image: a," };
+    read(&format!("{{ {image} {keys} }}"), Format::Yaml).unwrap().remove(0)
+}
+
+/// Submits jobs at the same time; returns how many replicas of each are placed.
+fn start<const N: usize>(cluster: &mut Cluster, jobs: [&str; N]) -> [usize; N] {
+    let specs = jobs.map(spec_of);
+    specs.iter().for_each(|spec| cluster.submit(spec.clone()));
+    cluster.settle();
+    specs.map(|spec| cluster.state.live_of(&spec.id()).count())
+}
+
+fn stop_job(cluster: &mut Cluster, job: &str) {
+    cluster.apply(Command::StopJob { job: job.parse().unwrap(), purge: false });
+    cluster.settle();
+}
+
+fn limit_gpus(cluster: &mut Cluster, max: u64) {
+    let edit = SettingsPatch { max: [(Measure::Gpu, Some(max))].into(), ..Default::default() };
+    let change = ProjectChange::Create { edit: Box::new(edit), inactive: false, by: String::new() };
+    cluster.apply(Command::ChangeProject { project: "ml".parse().unwrap(), change });
+}
+
+fn devices(cluster: &Cluster, job: &str) -> Vec<u32> {
+    let mut all: Vec<_> = cluster.running(job).iter().flat_map(|a| a.grant.gpus.clone()).collect();
+    all.sort();
+    all
+}
+
+fn gang(name: &str, runs: u32) -> String {
+    format!("job: {name}, completions: {runs}, gang: true, retries: 3, resources: {{ gpu: 1 }}")
+}
+
+#[test]
+fn two_gangs_take_turns_instead_of_splitting_the_cluster() {
+    let mut cluster = with_gpus(2);
+    assert_eq!(start(&mut cluster, [gang("a", 3).as_str(), gang("b", 3).as_str()]), [3, 0]);
+    cluster.step(|_| AllocStatus::Complete);
+    cluster.settle();
+    assert_eq!(cluster.running("b").len(), 3);
+}
+
+#[test]
+fn a_gang_beyond_the_quota_takes_none_of_it() {
+    let mut cluster = with_gpus(3);
+    limit_gpus(&mut cluster, 3);
+    let jobs = [gang("a", 4), gang("b", 2), gang("c", 2)].map(|job| job + ", project: ml");
+    assert_eq!(start(&mut cluster, jobs.each_ref().map(String::as_str)), [0, 2, 0]);
+}
+
+#[test]
+fn a_gang_preempts_only_if_all_of_it_fits_then() {
+    let mut cluster = with_gpus(2);
+    start(&mut cluster, ["job: weak, replicas: 4, priority: 10, resources: { gpu: 1 }"]);
+    assert_eq!(start(&mut cluster, [gang("huge", 5).as_str()]), [0]);
+    assert!(cluster.state.allocs().all(|alloc| alloc.is_active()));
+    assert_eq!(start(&mut cluster, [gang("fits", 3).as_str()]), [3]);
+}
+
+#[test]
+fn failed_runs_of_a_gang_are_replaced_together() {
+    let mut cluster = with_gpus(2);
+    start(&mut cluster, [gang("a", 3).as_str()]);
+    for index in [0, 0, 1] {
+        cluster.step(|a| if a.index == index { AllocStatus::Failed } else { AllocStatus::Running });
+        cluster.now = cluster.now + Millis(300);
+    }
+    cluster.live_through(Millis::from_secs(300));
+    assert_eq!(cluster.running("a").len(), 3);
+}
+
+#[test]
+fn a_new_version_of_a_gang_waits_for_all_old_runs() {
+    let mut cluster = with_gpus(2);
+    start(&mut cluster, [gang("a", 2).as_str()]);
+    cluster.submit(spec_of(&(gang("a", 3) + ", command: [other]")));
+    assert!(!cluster.plan().commands.iter().any(|command| matches!(command, Command::Place(_))));
+    cluster.settle();
+    assert_eq!(cluster.running("a").len(), 3);
+}
+
+#[test]
+fn shares_that_arrive_at_once_do_not_overfill_a_device() {
+    let mut cluster = with_gpus(1);
+    start(&mut cluster, ["job: a, replicas: 5, resources: { gpu: 0.5 }"]);
+    assert_eq!(devices(&cluster, "a"), [0, 0, 1, 1]);
+    stop_job(&mut cluster, "a");
+    // The free shares of two devices don't add up.
+    assert_eq!(start(&mut cluster, ["job: b, replicas: 3, resources: { gpu: 0.6 }"]), [2]);
+}
+
+#[test]
+fn shares_fill_a_used_device_first() {
+    let mut cluster = with_gpus(1);
+    start(&mut cluster, ["job: a, replicas: 3, resources: { gpu: 0.25 }"]);
+    assert_eq!(start(&mut cluster, ["job: b, replicas: 2, resources: { gpu: 1 }"]), [1]);
+}
+
+#[test]
+fn a_new_replica_gets_the_device_that_was_freed() {
+    let mut cluster = with_gpus(1);
+    start(&mut cluster, ["job: a, resources: { gpu: 0.7 }", "job: b, resources: { gpu: 0.7 }"]);
+    let freed = devices(&cluster, "b");
+    stop_job(&mut cluster, "b");
+    assert_eq!(start(&mut cluster, ["job: c, resources: { gpu: 1 }"]), [1]);
+    assert_eq!(devices(&cluster, "c"), freed);
+}
+
+#[test]
+fn the_shares_of_all_tasks_count_for_devices_and_quotas() {
+    let share = "{ image: a, resources: { gpu: 0.2 } }";
+    let job =
+        format!("job: a, replicas: 9, tasks: {{ a: {{ image: a }}, b: {share}, c: {share} }}");
+    assert_eq!(start(&mut with_gpus(1), [job.as_str()]), [4]);
+    let mut cluster = with_gpus(3);
+    limit_gpus(&mut cluster, 2);
+    assert_eq!(start(&mut cluster, [(job + ", project: ml").as_str()]), [5]);
+    let why = cluster.plan().unplaced[&"ml/a".parse().unwrap()].refusals.to_string();
+    assert!(why.ends_with("gpu=2: 2 reserved, and a replica needs 0.4"), "{why}");
+}
+
+#[test]
+fn only_the_named_models_are_used() {
+    let mut cluster = with_gpus(2);
+    let job = "job: a, replicas: 3, resources: { gpu: 1, gpu_model: [T4, A10] }";
+    assert_eq!(start(&mut cluster, [job]), [2]);
+    assert!(cluster.running("a").iter().all(|alloc| alloc.node.as_str() == "n1"));
+}
+
+#[test]
+fn avoid_holds_in_both_directions_even_without_another_node() {
+    let (web, db) = ("job: web, replicas: 1, placement: { avoid: db }", "job: db, replicas: 1");
+    for (first, second, names) in [(web, db, ["web", "db"]), (db, web, ["db", "web"])] {
+        let mut cluster = with_gpus(1);
+        assert_eq!((start(&mut cluster, [first]), start(&mut cluster, [second])), ([1], [0]));
+        stop_job(&mut cluster, names[0]);
+        assert_eq!(cluster.running(names[1]).len(), 1);
+    }
+    assert_eq!(start(&mut with_gpus(1), [web, db]).iter().sum::<usize>(), 1);
+}
+
+#[test]
+fn avoid_covers_a_zone_and_a_node_without_the_attribute() {
+    for (by, placed) in [("attr.zone", 2), ("attr.rack", 3)] {
+        let mut cluster = with_gpus(4);
+        start(&mut cluster, ["job: db, replicas: 1, placement: { require: 'node.name == n0' }"]);
+        let rules = format!("max_per_node: 1, avoid: {{ job: db, by: {by} }}");
+        let web = format!("job: web, replicas: 4, placement: {{ {rules} }}");
+        assert_eq!(start(&mut cluster, [web.as_str()]), [placed], "{by}");
+    }
+}
