@@ -31,7 +31,7 @@ replicas: 3                    # service: number of replicas to keep running
 # timeout: 10m                 # a run that takes longer is stopped [no limit]
 # completions: 5               # number of runs that have to succeed [1]
 # parallelism: 2               # maximum number of runs at the same time [all]
-# gang: true                   # instead of parallelism: all runs are placed at once, or none [false]
+# gang: true                   # instead of parallelism: places all runs at once, or none [false]
 # retries: 3                   # how often failed runs are rescheduled [0]
 
 # --- task -------------------------------------------------------------------------------------

@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
                     placed += u32::from(!self.must_pause() && self.place_apart(row, &avoided));
                 }
             }
-            // Counted afterwards, so that a job is placed however large the ones that it avoids are.
+            // Counted afterwards, so that a job is placed however large the avoided ones are.
             self.work.add_each(std::mem::take(&mut avoided.lookups), cost::LOOKUP);
             last.insert(&id.project, (id, avoided));
         }

@@ -16,7 +16,7 @@ use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
-use crate::model::quota::QuotaUsage;
+use crate::model::quota::{Measure, QuotaUsage};
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::{Blocker, blocked_by, waits_for};
@@ -536,14 +536,18 @@ fn above_quota(state: &State, spec: &JobSpec) -> Option<String> {
     settings.apply_defaults(&mut spec);
     let replicas = match spec.kind {
         JobKind::Service { replicas } => replicas,
+        JobKind::Batch { completions, .. } if spec.placement.gang => completions,
         JobKind::Batch { .. } | JobKind::System | JobKind::Workflow => 1,
     };
     let own = state.live_of(&id).map(|alloc| QuotaUsage::one(alloc.reserved));
     let others = own.fold(state.projects().held(project), QuotaUsage::minus);
     let all = QuotaUsage { resources: spec.reserved().times(replicas), replicas: replicas.into() };
     let (measure, max) = settings.max.exceeded(others, all)?;
-    let [max, needs, others] =
-        [max, all.of(measure), others.of(measure)].map(|one| measure.format_amount(one));
+    let max = measure.format_amount(max);
+    let [needs, others] = [all, others].map(|usage| match measure {
+        Measure::Gpu => usage.resources.gpu_amount().to_string(),
+        _ => measure.format_amount(usage.of(measure)),
+    });
     Some(format!(
         "the quota of project {project} is max {measure}={max}: the job needs {needs}, and others have \
          {others}; what exceeds it waits"
