@@ -9,7 +9,7 @@ use crate::model::job::JobKind;
 
 pub(super) fn plan(pass: &mut Pass<'_>) {
     let state = pass.state;
-    for node in state.nodes() {
+    for node in state.draining_nodes() {
         let Some(drain) = &node.drain else { continue };
         let left: Vec<&Allocation> =
             state.allocs_on(&node.name).filter(|alloc| !alloc.ended()).map(|a| &**a).collect();

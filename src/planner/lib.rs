@@ -17,6 +17,7 @@ mod cleanup;
 pub mod dependencies;
 mod deployments;
 mod drain;
+mod incremental;
 mod liveness;
 mod pass;
 pub mod pools;
@@ -34,6 +35,7 @@ mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::incremental::Planner;
 use self::pass::Pass;
 pub use self::pass::{node_reservation, plan};
 pub use self::replacements::{NodeImages, PrefetchStatus, Replacement, Replacements};
@@ -51,7 +53,7 @@ use crate::state::Command;
 pub struct PlanScope {
     /// All jobs; `jobs` is ignored.
     pub all: bool,
-    /// Only these jobs.
+    /// Only these jobs. Without any, the pass plans what belongs to no job.
     pub jobs: BTreeSet<JobId>,
 }
 
@@ -98,6 +100,10 @@ pub struct Plan {
     pub replacements: BTreeMap<(JobId, u32), Replacement>,
     /// When to plan again at the latest, for deadlines and delays.
     pub replan_at: Option<Timestamp>,
+    /// The same for each job that has such a time.
+    pub job_replan_at: Vec<(JobId, Timestamp)>,
+    /// The same for nodes and the timers of runs.
+    pub cluster_replan_at: Option<Timestamp>,
     /// Only node states changed: no job was planned, and all must be once this is applied.
     pub only_nodes: bool,
 }

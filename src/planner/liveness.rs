@@ -8,7 +8,7 @@ use crate::model::reason::Reason;
 use crate::state::Command;
 
 /// Marks allocations on lost nodes as lost once `disconnect.replace_after` of their job has passed.
-fn expire_disconnected(pass: &mut Pass<'_>) {
+pub(super) fn expire_disconnected(pass: &mut Pass<'_>) {
     let mut allocs = Vec::new();
     for node in pass.state.nodes().filter(|node| node.state != NodeState::Ready) {
         for alloc in pass.state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
@@ -28,11 +28,10 @@ fn expire_disconnected(pass: &mut Pass<'_>) {
 }
 
 pub(super) fn plan(pass: &mut Pass<'_>) {
-    expire_disconnected(pass);
     let inputs = pass.inputs;
-    for node in pass.state.nodes().filter(|node| node.state == NodeState::Ready) {
-        // It registered after the list was made, so it is connected.
-        let Some(heartbeat_at) = inputs.last_heartbeat.get(&node.name) else { continue };
+    for (name, heartbeat_at) in &inputs.last_heartbeat {
+        let node = pass.state.node(name).filter(|node| node.state == NodeState::Ready);
+        let Some(node) = node else { continue };
         let silence = inputs.now.since(*heartbeat_at);
         if silence < inputs.node_timeout {
             pass.plan.schedule_replan(*heartbeat_at + inputs.node_timeout);

@@ -67,8 +67,7 @@ impl<'s> Pass<'s> {
         scope
             .jobs
             .iter()
-            .filter_map(|id| state.jobs_from(id).next())
-            .filter(|(id, _)| scope.jobs.contains(*id))
+            .filter_map(|id| state.jobs_from(id).next().filter(|(found, _)| *found == id))
             .map(|(id, job)| (id, &**job))
             .collect()
     }
@@ -78,7 +77,7 @@ impl<'s> Pass<'s> {
 fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
     let mut fleet = Fleet::new(state);
     let mut seen = BTreeSet::new();
-    let draining = state.nodes().filter(|node| node.drain.is_some());
+    let draining = state.draining_nodes();
     for alloc in draining.flat_map(|node| state.allocs_on(&node.name)) {
         let (id, index) = (&alloc.job, alloc.index);
         let Some(job) = state.job(id).filter(|job| job.active() && index < job.replicas()) else {
@@ -117,6 +116,10 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
     let plan = Plan::default();
     let (requests, stops, given_up) = (Vec::new(), Vec::new(), Vec::new());
     let mut pass = Pass { state, inputs, plan, requests, stops, given_up, displaced: None };
+    let covers_cluster = scope.all || scope.jobs.is_empty();
+    if covers_cluster {
+        liveness::expire_disconnected(&mut pass);
+    }
     liveness::plan(&mut pass);
     if !pass.plan.commands.is_empty() {
         // The consequences are planned on the new state.
@@ -125,6 +128,7 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
     }
     runs::plan_timers(&mut pass);
     let jobs = pass.jobs(scope);
+    let cluster_replan_at = pass.plan.replan_at.take();
     let at_rest = scope.all.then(|| is_idle(state));
     for (id, job) in jobs.iter().filter(|(id, job)| !at_rest.as_ref().is_some_and(|is| is(id, job)))
     {
@@ -132,15 +136,21 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
         if !deployments::update_status(&mut pass, id, job) {
             replicas::plan(&mut pass, id, job);
         }
+        pass.plan.job_replan_at.extend(pass.plan.replan_at.take().map(|at| ((*id).clone(), at)));
     }
+    pass.plan.replan_at = cluster_replan_at;
     pass.retain_replacements(&jobs);
     drain::plan(&mut pass);
     for (id, job) in &jobs {
         cleanup::plan(&mut pass, id, job);
     }
-    if scope.all {
+    if covers_cluster {
         probation::plan(&mut pass);
         cleanup::plan_global(&mut pass);
+    }
+    pass.plan.cluster_replan_at = pass.plan.replan_at;
+    if let Some(at) = pass.plan.job_replan_at.iter().map(|(_, at)| *at).min() {
+        pass.plan.schedule_replan(at);
     }
     let Pass { mut plan, mut stops, given_up, requests, .. } = pass;
     for allocs in given_up.chunks(STOPS_PER_COMMAND_MAX) {
@@ -158,7 +168,7 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
 }
 
 /// Matches the services that a full pass can skip: usually nearly all.
-fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
+pub(super) fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
     let is_special = |node: &&Arc<Node>| {
         node.drain.is_some()
             || node.runtimes_since.is_some()

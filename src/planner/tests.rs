@@ -26,6 +26,7 @@ mod checks;
 mod dependencies;
 mod deployments;
 mod images;
+mod incremental;
 mod placement;
 mod pools;
 mod property;

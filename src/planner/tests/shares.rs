@@ -24,12 +24,12 @@ fn change(name: &str, change: ProjectChange) -> Command {
     Command::ChangeProject { project: project(name), change }
 }
 
-fn limits(guaranteed: &str, max: &str) -> SettingsPatch {
+pub(super) fn limits(guaranteed: &str, max: &str) -> SettingsPatch {
     SettingsPatch { guaranteed: quota(guaranteed), max: quota(max), ..SettingsPatch::default() }
 }
 
 /// A job whose replicas reserve whole cores; `id` is `project/name`.
-fn cores(id: &str, kind: JobKind, cores: u64, priority: u8) -> JobSpec {
+pub(super) fn cores(id: &str, kind: JobKind, cores: u64, priority: u8) -> JobSpec {
     let id: JobId = id.parse().unwrap();
     let mut spec = JobSpec { project: id.project, priority, ..job(id.name.as_str(), kind) };
     spec.tasks[0].resources.cpu_milli = Some(cores * 1000);
@@ -37,19 +37,19 @@ fn cores(id: &str, kind: JobKind, cores: u64, priority: u8) -> JobSpec {
 }
 
 /// A service with one core for each replica.
-fn work(id: &str, replicas: u32, priority: u8) -> JobSpec {
+pub(super) fn work(id: &str, replicas: u32, priority: u8) -> JobSpec {
     cores(id, JobKind::Service { replicas }, 1, priority)
 }
 
 impl Cluster {
     /// With four cores on each node.
-    fn shared(nodes: u32) -> Self {
+    pub(super) fn shared(nodes: u32) -> Self {
         let mut cluster = Self::new(nodes);
         cluster.apply(Command::RaiseFormat { format: FORMAT });
         cluster
     }
 
-    fn create(&mut self, name: &str, edit: SettingsPatch) {
+    pub(super) fn create(&mut self, name: &str, edit: SettingsPatch) {
         let (edit, by) = (Box::new(edit), String::new());
         self.apply(change(name, ProjectChange::Create { edit, inactive: false, by }));
     }
@@ -63,7 +63,7 @@ impl Cluster {
         self.settle();
     }
 
-    fn counts<const N: usize>(&self, jobs: [&str; N]) -> [usize; N] {
+    pub(super) fn counts<const N: usize>(&self, jobs: [&str; N]) -> [usize; N] {
         jobs.map(|job| self.running(job).len())
     }
 

@@ -2,7 +2,6 @@
 //!
 //! Start at `planners`.
 
-pub(crate) mod dirty_set;
 pub(crate) mod log;
 pub(crate) mod majority;
 pub(crate) mod planners;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::dirty_set::DirtySet;
 use crate::agents::hub::{AgentPeers, HubEvent, ImageFetchResult};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
@@ -15,11 +14,11 @@ use crate::env::Offload;
 use crate::env::retry::Backoff;
 use crate::env::suspend::SuspendDetector;
 use crate::handle::Config;
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::observe::metrics::Metrics;
-use crate::planner::{self, Plan, PlanInputs, PlanScope, Replacements};
+use crate::planner::{Plan, PlanInputs, Planner, Replacements};
 use crate::state::{Command, Reply, Request, State};
 
 /// Delays after a failed pass, doubling from the first to the last.
@@ -81,7 +80,8 @@ impl PlanningLoop {
         let grace = self.config.node_timeout.as_duration();
         let mut liveness = Liveness { since: Instant::now(), grace };
         let (mut views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
-        let mut dirty_set = DirtySet::new(&views.borrow().state, Instant::now());
+        let mut planner = Planner::default();
+        let mut sweep_at = Instant::now();
         let mut successors = Replacements::default();
         let mut time_set = views.borrow().state.time_set();
         let mut floor = 0;
@@ -95,7 +95,7 @@ impl PlanningLoop {
                 Ok(view) => view.clone(),
                 Err(_) => return,
             };
-            dirty_set.follow(&view.state);
+            planner.observe(&view.state, self.consensus.state_time());
             if std::mem::replace(&mut time_set, view.state.time_set()) != time_set {
                 // They have times of their own.
                 successors = Replacements::default();
@@ -117,20 +117,35 @@ impl PlanningLoop {
                         };
                     oldest >= timeout
                 };
-                let scope = dirty_set.take(now).or_else(|| silent.then(PlanScope::default));
-                if let Some(scope) = scope {
-                    let outcome = self
-                        .pass(term, &view, scope, &mut dirty_set, &liveness, &mut successors)
-                        .await;
+                if silent {
+                    planner.mark_nodes();
+                }
+                if now >= sweep_at {
+                    planner.mark_all();
+                    sweep_at = now + self.config.full_pass.as_duration();
+                }
+                let time = self.consensus.state_time();
+                if planner.is_due(time) {
+                    let overdue = silent.then_some(&liveness);
+                    let outcome =
+                        self.pass(term, &view, &mut planner, overdue, &mut successors).await;
                     floor = outcome.min_index;
                     if outcome.is_complete {
-                        backoff.reset();
+                        // The retry of a failed pass may follow a pass for something else.
+                        if now >= not_before + BACKOFF_FIRST {
+                            backoff.reset();
+                        }
                     } else {
                         not_before = Instant::now() + backoff.next_delay();
                     }
+                    // A pass without commands awaits nothing.
+                    tokio::task::yield_now().await;
                     continue;
                 }
-                dirty_set.wake_at().min(judge_at)
+                let delay = planner.due_at().map(|at| at.since(time).min(self.config.full_pass));
+                delay
+                    .map_or(sweep_at, |delay| sweep_at.min(now + delay.as_duration()))
+                    .min(judge_at)
             };
             tokio::select! {
                 changed = event_views.changed(), if wait_until != not_before => {
@@ -141,7 +156,7 @@ impl PlanningLoop {
                 Some(ImageFetchResult { on, outcome }) = self.fetched.recv() => {
                     let now = self.consensus.state_time();
                     if successors.record_response(&on, outcome, now) {
-                        dirty_set.mark_dirty([on.job]);
+                        planner.mark_job(on.job);
                     }
                 }
                 () = sleep_until(wait_until) => {}
@@ -149,13 +164,13 @@ impl PlanningLoop {
         }
     }
 
+    /// Plans and proposes. `liveness` is given if a node is overdue.
     async fn pass(
         &self,
         term: u64,
         view: &View,
-        scope: PlanScope,
-        dirty_set: &mut DirtySet,
-        liveness: &Liveness,
+        planner: &mut Planner,
+        liveness: Option<&Liveness>,
         successors: &mut Replacements,
     ) -> PassOutcome {
         let now = Instant::now();
@@ -166,37 +181,24 @@ impl PlanningLoop {
         };
         if self.consensus.views().borrow().state.time_set() != view.state.time_set() {
             // The view has the times of before, and all its deadlines might seem to have passed.
-            dirty_set.requeue(scope);
             return PassOutcome { min_index: view.applied_index + 1, is_complete: true };
         }
-        let planned = plan(self.consensus.env().offload, view, inputs, scope.clone()).await;
+        let planned = plan(self.consensus.env().offload, view, inputs, planner).await;
         self.metrics.planner_pass_seconds.observe(now.elapsed().as_secs_f64());
         let Some(plan) = planned else {
-            tracing::error!(?scope, "a planner panicked (bug); please report it");
-            dirty_set.requeue(scope);
+            tracing::error!("a planner panicked (bug); please report it");
             return PassOutcome { min_index: view.applied_index, is_complete: false };
         };
         if !plan.only_nodes {
-            let replan_in = plan.replan_at.map(|at| at.since(self.consensus.state_time()));
-            let (replan_in, full_pass) =
-                (replan_in.map(Millis::as_duration), self.config.full_pass);
-            dirty_set.record_pass(
-                &scope,
-                &plan,
-                replan_in,
-                Instant::now(),
-                full_pass.as_duration(),
-            );
-            let asked = successors.record_plan(&scope, &plan, self.consensus.state_time());
+            let asked = successors.record_plan(planner.scope(), &plan, self.consensus.state_time());
             if !asked.is_empty() {
                 // Without the hub this server is stopping.
                 let _ = self.hub.send(HubEvent::Fetch(asked)).await;
             }
         }
-        let (only_nodes, floor) = (plan.only_nodes, view.applied_index);
-        let outcome = self.propose_commands(term, plan.commands, floor, dirty_set).await;
-        if only_nodes || !outcome.is_complete {
-            dirty_set.requeue(scope);
+        let outcome = self.propose_commands(term, plan.commands, view.applied_index, planner).await;
+        if !outcome.is_complete {
+            planner.retry();
         }
         outcome
     }
@@ -212,11 +214,12 @@ impl PlanningLoop {
     }
 
     /// The planners only get overdue nodes; for the others this loop has a timer.
-    fn inputs(&self, liveness: &Liveness, state: &State, now: Instant) -> PlanInputs {
+    fn inputs(&self, liveness: Option<&Liveness>, state: &State, now: Instant) -> PlanInputs {
         let (peers, time) = (self.peers.borrow(), self.consensus.state_time());
         let node_timeout = self.config.node_timeout;
         let last_heartbeats = liveness
-            .heartbeat_ages(state, &peers, now, time)
+            .into_iter()
+            .flat_map(|liveness| liveness.heartbeat_ages(state, &peers, now, time))
             .filter(|(_, silent)| *silent >= node_timeout.as_duration())
             .map(|(node, silent)| (node.clone(), time - millis(silent)))
             .collect();
@@ -229,7 +232,7 @@ impl PlanningLoop {
         term: u64,
         commands: Vec<Command>,
         floor: u64,
-        dirty_set: &mut DirtySet,
+        planner: &mut Planner,
     ) -> PassOutcome {
         let requests: Vec<Request> = commands.into_iter().map(Request::from).collect();
         let decided = match self.consensus.propose_in_term(term, &requests).await {
@@ -251,7 +254,7 @@ impl PlanningLoop {
                             refused,
                             "some placements were not applied; planning again"
                         );
-                        dirty_set.mark_dirty(placed_jobs(&request.command));
+                        planner.retry();
                         whole &= placed > 0;
                     }
                 }
@@ -267,22 +270,22 @@ impl PlanningLoop {
     }
 }
 
-fn placed_jobs(command: &Command) -> Vec<JobId> {
-    match command {
-        Command::Place(placements) => placements.jobs.iter().map(|(job, _)| job.clone()).collect(),
-        _ => Vec::new(),
-    }
-}
-
-/// Runs one pass; none if a planner panicked.
-async fn plan(offload: Offload, view: &View, inputs: PlanInputs, scope: PlanScope) -> Option<Plan> {
-    let state = view.state.clone();
-    let large =
-        state.nodes().count() + state.allocs().take(OFFLOAD_THRESHOLD).count() > OFFLOAD_THRESHOLD;
+/// Runs one pass; none if it panicked, which leaves a new planner.
+async fn plan(
+    offload: Offload,
+    view: &View,
+    inputs: PlanInputs,
+    planner: &mut Planner,
+) -> Option<Plan> {
+    let (state, mut taken) = (view.state.clone(), std::mem::take(planner));
+    let large = state.node_count() + state.alloc_count() > OFFLOAD_THRESHOLD;
     let work = move || {
-        std::panic::catch_unwind(AssertUnwindSafe(|| planner::plan(&state, &inputs, &scope))).ok()
+        let plan = std::panic::catch_unwind(AssertUnwindSafe(|| taken.plan(&state, &inputs)));
+        Some((plan.ok()?, taken))
     };
-    if large { offload.run(work).await.ok().flatten() } else { work() }
+    let (plan, kept) = if large { offload.run(work).await.ok()?? } else { work()? };
+    *planner = kept;
+    Some(plan)
 }
 
 /// Tracks the last heartbeats. A new leader has received none yet, and agents of a failed leader

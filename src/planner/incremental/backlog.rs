@@ -1,0 +1,196 @@
+//! The jobs with missing replicas, by shape. A shape is active until the scheduler refuses one of
+//! its jobs, and then blocked until something changes that could make it fit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::shape::{self, ShapeKey};
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::resources::Resources;
+use crate::model::time::Timestamp;
+use crate::state::{Job, State};
+
+/// A pass takes no further job once it has this many replicas to place.
+const PASS_REPLICAS: usize = 4096;
+/// The cost of planning a job, in replicas.
+const JOB_COST: usize = 8;
+/// The number of jobs that are tried when a shape is unblocked, and its growth with each pass.
+const WINDOW: usize = 4;
+/// With more changed nodes, all shapes are unblocked without a check. Internal.
+const CHECKED_NODES_MAX: usize = 32;
+
+#[derive(Default)]
+struct Shape {
+    /// Oldest first.
+    jobs: BTreeSet<(Timestamp, JobId)>,
+    /// Those that have changed since their last pass.
+    unplanned: BTreeSet<JobId>,
+    needs: Option<Resources>,
+    priority: u8,
+}
+
+/// The first jobs of the backlog.
+#[derive(Default)]
+pub(super) struct Selection {
+    pub(super) jobs: BTreeSet<JobId>,
+    /// Those of each shape or project that has further jobs.
+    pub(super) prefixes: Vec<BTreeSet<JobId>>,
+    /// Whether jobs were left out because of the size of the pass.
+    pub(super) is_full: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    shapes: BTreeMap<ShapeKey, Shape>,
+    jobs: BTreeMap<JobId, (ShapeKey, Timestamp)>,
+    /// The shapes that are not blocked, with the number of jobs to try next.
+    active: BTreeMap<ShapeKey, usize>,
+    with_companions: BTreeSet<ShapeKey>,
+}
+
+impl Backlog {
+    pub(super) fn is_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    /// Whether a job waits, and nothing but its shape decides when it is placed.
+    pub(super) fn is_shared(&self, id: &JobId) -> bool {
+        matches!(self.jobs.get(id), Some((ShapeKey::Shared(_), _)))
+    }
+
+    /// Adds a job, unless it is known. A new shape is active.
+    pub(super) fn insert(&mut self, state: &State, id: &JobId, job: &Job) {
+        if self.jobs.contains_key(id) {
+            return;
+        }
+        let (key, since) = (ShapeKey::of(state, id, job), job.current().at);
+        let known = self.shapes.entry(key.clone()).or_insert_with(|| {
+            self.active.insert(key.clone(), usize::MAX);
+            let needs = shape::needs(state, id, job);
+            Shape { needs, priority: job.spec().priority, ..Shape::default() }
+        });
+        known.jobs.insert((since, id.clone()));
+        if shape::has_companions(job.spec()) {
+            self.with_companions.insert(key.clone());
+        }
+        self.jobs.insert(id.clone(), (key, since));
+    }
+
+    pub(super) fn remove(&mut self, id: &JobId) {
+        let Some((key, since)) = self.jobs.remove(id) else { return };
+        let Some(shape) = self.shapes.get_mut(&key) else { return };
+        shape.jobs.remove(&(since, id.clone()));
+        shape.unplanned.remove(id);
+        if shape.jobs.is_empty() {
+            self.shapes.remove(&key);
+            self.active.remove(&key);
+            self.with_companions.remove(&key);
+        }
+    }
+
+    /// Lets a changed job wait for its turn; false if it has no active shape.
+    pub(super) fn defer(&mut self, id: &JobId) -> bool {
+        let known = self.jobs.get(id).filter(|(key, _)| self.active.contains_key(key));
+        let Some(shape) = known.and_then(|(key, _)| self.shapes.get_mut(key)) else { return false };
+        shape.unplanned.insert(id.clone());
+        true
+    }
+
+    /// Blocks the shape of a job. Returns its deferred jobs, which still need their timers.
+    pub(super) fn block(&mut self, id: &JobId) -> BTreeSet<JobId> {
+        let Some((key, _)) = self.jobs.get(id) else { return BTreeSet::new() };
+        self.active.remove(key);
+        let shape = self.shapes.get_mut(key);
+        shape.map(|shape| std::mem::take(&mut shape.unplanned)).unwrap_or_default()
+    }
+
+    pub(super) fn unblock_all(&mut self) {
+        for key in self.shapes.keys() {
+            self.active.entry(key.clone()).or_insert(WINDOW);
+        }
+    }
+
+    pub(super) fn unblock_companions(&mut self) {
+        self.active.extend(self.with_companions.iter().map(|key| (key.clone(), WINDOW)));
+    }
+
+    /// Unblocks the shapes that could fit on one of these nodes, if need be by preemption.
+    pub(super) fn unblock_for(&mut self, state: &State, nodes: &BTreeSet<&NodeName>) {
+        if nodes.len() > CHECKED_NODES_MAX {
+            return self.unblock_all();
+        }
+        let mut offers: BTreeMap<u8, Vec<Resources>> = BTreeMap::new();
+        for (key, shape) in &self.shapes {
+            let fits = |needs: Resources| {
+                let offers = offers.entry(shape.priority).or_insert_with(|| {
+                    nodes.iter().filter_map(|node| offer(state, node, shape.priority)).collect()
+                });
+                offers.iter().any(|offer| offer.lacks(needs).is_none())
+            };
+            if shape.needs.is_none_or(fits) {
+                self.active.entry(key.clone()).or_insert(WINDOW);
+            }
+        }
+    }
+
+    /// Whether the cluster's free capacity covers all jobs of active shapes twice.
+    pub(super) fn has_ample_capacity(&self, state: &State) -> bool {
+        let nodes = state.nodes().filter(|node| node.is_schedulable());
+        let free = nodes.map(|node| node.resources.minus(state.node_use(&node.name).resources));
+        let shapes = self.active.keys().filter_map(|key| self.shapes.get(key));
+        let wanted = shapes.flat_map(|shape| &shape.jobs).filter_map(|(_, id)| {
+            let job = state.job(id)?;
+            Some(job.spec().reserved().times(2 * shape::demand(state, id, job) as u32))
+        });
+        let wanted = wanted.fold(Resources::default(), Resources::plus);
+        free.fold(Resources::default(), Resources::plus).lacks(wanted).is_none()
+    }
+
+    /// The first jobs of each project, as many as one pass should place.
+    pub(super) fn select(&mut self, state: &State, now: Timestamp) -> Selection {
+        let mut selection = Selection::default();
+        let mut projects: BTreeMap<&ProjectName, Vec<_>> = BTreeMap::new();
+        for (key, window) in &mut self.active {
+            let Some(known) = self.shapes.get(key) else { continue };
+            let first = || known.jobs.iter().map(|(_, id)| id);
+            let mut total = 0;
+            for id in first().take(*window) {
+                let job = state.job(id);
+                let cost = JOB_COST + job.map_or(0, |job| shape::demand(state, id, job));
+                let rank = job.map(|job| shape::rank(state, id, job, now));
+                projects.entry(&id.project).or_default().push((rank, id, cost));
+                // One more than fits, which shows below that the project has further jobs.
+                if total >= PASS_REPLICAS {
+                    break;
+                }
+                total += cost;
+            }
+            if known.jobs.len() > *window {
+                selection.prefixes.push(first().take(*window).cloned().collect());
+            }
+            *window = window.saturating_mul(WINDOW);
+        }
+        let budget = PASS_REPLICAS.div_ceil(projects.len().max(1));
+        for mut queue in projects.into_values() {
+            queue.sort_unstable();
+            let (mut taken, mut total) = (BTreeSet::new(), 0);
+            for (_, id, cost) in queue {
+                if total >= budget {
+                    selection.prefixes.push(taken.clone());
+                    selection.is_full = true;
+                    break;
+                }
+                total += cost;
+                taken.insert(id.clone());
+            }
+            selection.jobs.extend(taken);
+        }
+        selection
+    }
+}
+
+/// A node's capacity without the allocations that a replica of this priority can't preempt.
+fn offer(state: &State, node: &NodeName, priority: u8) -> Option<Resources> {
+    let active = state.allocs_on(node).filter(|alloc| alloc.is_active());
+    let staying = active.filter(|alloc| state.priority_of(alloc) >= priority);
+    Some(staying.fold(state.node(node)?.resources, |left, alloc| left.minus(alloc.reserved)))
+}

@@ -1,0 +1,215 @@
+//! The incremental planner: bounded passes in the queue's order, and no forgotten job.
+
+use super::shares::{cores, limits, work};
+use super::*;
+use crate::model::constraint::NodeProperty;
+use crate::model::placement::AvoidRule;
+
+/// A cluster with a planner that is kept. Its agents report only when a test says so.
+struct Leader {
+    cluster: Cluster,
+    planner: Planner,
+}
+
+impl Leader {
+    fn new(nodes: u32) -> Self {
+        Self { cluster: Cluster::shared(nodes), planner: Planner::default() }
+    }
+
+    fn submit(&mut self, spec: JobSpec) {
+        self.cluster.now = self.cluster.now + Millis(1);
+        self.cluster.submit(spec);
+    }
+
+    fn join(&mut self, name: &str) {
+        self.cluster.apply(Command::RegisterNode { spec: Node::example(name).spec });
+    }
+
+    fn plan(&mut self) -> Option<Plan> {
+        let (state, now) = (&self.cluster.state, self.cluster.now);
+        let inputs = PlanInputs { now, ..PlanInputs::default() };
+        self.planner.observe(state, now);
+        self.planner.is_due(now).then(|| self.planner.plan(state, &inputs))
+    }
+
+    /// Applies a pass, if one is due, and returns the number of its jobs.
+    fn pass(&mut self) -> Option<usize> {
+        for command in self.plan()?.commands {
+            self.cluster.apply(command);
+        }
+        Some(self.planner.scope().jobs.len())
+    }
+
+    /// Plans until nothing is due, and returns the number of planned jobs.
+    fn settle(&mut self) -> usize {
+        let passes: Vec<usize> = std::iter::from_fn(|| self.pass()).take(200).collect();
+        assert!(passes.len() < 200, "the planner does not converge");
+        passes.iter().sum()
+    }
+
+    /// Reports the end of all allocations that are being stopped.
+    fn confirm_stops(&mut self) {
+        let state = self.cluster.state.clone();
+        for alloc in state.allocs().filter(|alloc| !alloc.ended() && !alloc.is_active()) {
+            let reports = vec![AllocReport {
+                id: alloc.id,
+                generation: alloc.grant.generation,
+                status: AllocStatus::Stopped,
+                health: Health::Unknown,
+                ready: false,
+                tasks: Default::default(),
+                message: String::new(),
+            }];
+            let (node, agent_id) = (alloc.node.clone(), state.node(&alloc.node).unwrap().agent_id);
+            self.cluster.apply(Command::ReportAllocs { node, agent_id, reports });
+        }
+    }
+
+    fn stop(&mut self, job: &str) -> usize {
+        self.cluster.apply(Command::StopJob { job: job.parse().unwrap(), purge: false });
+        let planned = self.settle();
+        self.confirm_stops();
+        planned + self.settle()
+    }
+}
+
+/// A service of which a node holds 400 replicas.
+fn tiny(id: &str, replicas: u32) -> JobSpec {
+    let mut spec = work(id, replicas, 50);
+    spec.tasks[0].ports.clear();
+    spec.tasks[0].resources.cpu_milli = Some(10);
+    spec.tasks[0].resources.memory = Some(8 << 20);
+    spec
+}
+
+#[test]
+fn only_the_first_of_equal_waiting_jobs_are_planned() {
+    let mut leader = Leader::new(1);
+    (0..300).for_each(|i| leader.submit(work(&format!("j{i}"), 1, 50)));
+    leader.settle();
+    let planned = leader.stop("j0");
+    assert!(planned < 40, "{planned}");
+    assert_eq!(leader.cluster.counts(["j4", "j5"]), [1, 0]);
+}
+
+#[test]
+fn jobs_that_are_too_large_for_the_freed_node_are_not_planned() {
+    let mut leader = Leader::new(1);
+    (0..4).for_each(|i| leader.submit(work(&format!("j{i}"), 1, 50)));
+    (1..40).for_each(|i| leader.submit(cores(&format!("big{i}"), JobKind::once(None), 3, i)));
+    leader.settle();
+    assert!(leader.stop("j0") < 10);
+}
+
+#[test]
+fn a_younger_shape_does_not_overtake_jobs_outside_the_pass() {
+    let mut leader = Leader::new(0);
+    (0..12).for_each(|i| leader.submit(work(&format!("j{i}"), 1, 50)));
+    leader.submit(tiny("young", 1));
+    leader.settle();
+    ["a", "b", "c"].into_iter().for_each(|node| leader.join(node));
+    leader.settle();
+    assert_eq!(leader.cluster.counts(["j11", "young"]), [1, 0]);
+}
+
+#[test]
+fn a_backlog_takes_several_passes_and_small_jobs_are_served_meanwhile() {
+    let mut leader = Leader::new(40);
+    (0..7).for_each(|i| leader.submit(tiny(&format!("j{i}"), 1000)));
+    leader.submit(tiny("small", 1));
+    leader.pass();
+    assert_eq!(leader.cluster.counts(["j0", "j6", "small"]), [1000, 0, 1]);
+    assert_eq!(leader.settle(), 3, "large jobs are not planned for their own placements");
+    assert_eq!(leader.cluster.counts(["j6"]), [1000]);
+}
+
+#[test]
+fn a_quota_does_not_keep_a_job_from_freed_capacity() {
+    let mut leader = Leader::new(1);
+    leader.cluster.create("team", limits("none", "cpu=8"));
+    leader.submit(work("hog", 4, 50));
+    leader.settle();
+    leader.submit(work("team/web", 1, 50));
+    leader.settle();
+    assert_eq!(leader.cluster.counts(["team/web"]), [0]);
+    leader.stop("hog");
+    assert_eq!(leader.cluster.counts(["team/web"]), [1]);
+}
+
+#[test]
+fn the_end_of_a_replica_unblocks_the_job_that_it_avoided() {
+    let mut leader = Leader::new(1);
+    let mut db = work("db", 1, 50);
+    db.placement.avoid.push(AvoidRule { job: "web".parse().unwrap(), by: NodeProperty::Name });
+    for spec in [db, work("web", 1, 50), work("other", 1, 50)] {
+        leader.submit(spec);
+        leader.settle();
+    }
+    assert_eq!(leader.cluster.counts(["web", "other"]), [0, 1]);
+    leader.stop("db");
+    assert_eq!(leader.cluster.counts(["web"]), [1]);
+}
+
+#[test]
+fn a_lost_plan_is_repeated_and_a_deadline_survives_other_passes() {
+    let mut leader = Leader::new(1);
+    leader.submit(work("web", 1, 50));
+    assert!(!leader.plan().unwrap().commands.is_empty());
+    leader.planner.retry();
+    leader.settle();
+    assert_eq!(leader.cluster.counts(["web"]), [1]);
+    let deadline = leader.cluster.plan().replan_at;
+    leader.submit(work("db", 1, 50));
+    leader.settle();
+    assert_eq!(leader.planner.due_at(), Some(deadline.unwrap()));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn when_nothing_is_due_a_full_pass_places_nothing(
+        changes in prop::collection::vec((0..14_u8, 0..12_u8, 1..4_u32, 1..4_u64, 0..2_u8, any::<bool>()), 1..40),
+    ) {
+        let mut leader = Leader::new(2);
+        leader.cluster.create("team", limits("cpu=2", "cpu=4"));
+        for (step, (what, n, replicas, size, priority, plans)) in changes.into_iter().enumerate() {
+            let name = if n < 9 { format!("j{n}") } else { format!("team/j{n}") };
+            let (job, node): (JobId, NodeName) = (name.parse().unwrap(), "n0".parse().unwrap());
+            let mut spec = cores(&name, JobKind::Service { replicas }, size, 50 + priority);
+            match what {
+                0 => spec.placement.max_per_node = Some(1),
+                1 if (1..9).contains(&n) => spec.placement.with.push(numbered(0)),
+                2 if (1..9).contains(&n) => {
+                    spec.placement.avoid.push(AvoidRule { job: numbered(0), by: NodeProperty::Name });
+                }
+                3 => {
+                    let (completions, parallelism) = (replicas, replicas);
+                    spec.kind = JobKind::Batch { timeout: None, completions, parallelism, retries: 0 };
+                    spec.placement.gang = true;
+                }
+                _ => {}
+            }
+            let command = match what {
+                0..=5 => Some(Command::SubmitJob { spec: Arc::new(spec), if_version: None }),
+                6 => Some(Command::ScaleJob { job, replicas }),
+                7 | 8 => Some(Command::StopJob { job, purge: what == 7 }),
+                9 => Some(Command::SetEligibility { node, eligible: priority == 0 }),
+                10 => Some(Command::RegisterNode { spec: Node::example(&format!("m{step}")).spec }),
+                _ => None,
+            };
+            if let Some(command) = command {
+                leader.cluster.ask(command);
+            } else if what == 11 {
+                (0..6).for_each(|i| leader.submit(work(&format!("s{step}-{i}"), 1, 50)));
+            } else {
+                leader.confirm_stops();
+            }
+            if plans {
+                leader.settle();
+                let commands = leader.cluster.plan().commands;
+                prop_assert!(!commands.iter().any(|c| matches!(c, Command::Place(_))), "{:?}", commands);
+            }
+        }
+    }
+}
