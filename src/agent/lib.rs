@@ -15,6 +15,7 @@ use orch_model::{self as model, limits};
 use orch_network as network;
 use orch_rpc as rpc;
 
+mod assignment_cache;
 mod cgroup;
 mod cleanup;
 mod config_files;
@@ -55,6 +56,7 @@ mod session_permit;
 mod session_port;
 mod session_volume;
 mod sessions;
+pub mod simulate;
 mod start;
 mod runs;
 mod store;

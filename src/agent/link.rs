@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use super::assignment_cache::AssignmentCache;
 use super::converge;
 use super::event::Event;
 use super::images::ImagePrefetch;
@@ -47,17 +48,17 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Internal.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
 /// Timeout for the leader's welcome, which follows the commit of the registration.
-const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// The leader counts as lost after this number of unanswered heartbeats.
-const HEARTBEATS_MISSED: u32 = 4;
+pub(super) const HEARTBEATS_MISSED: u32 = 4;
 /// Lower bound of the resulting timeout.
-const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+pub(super) const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// Minimum interval at which rate-limited reports are checked.
 const REPORT_POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Reports that are not acknowledged by then are sent again.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of consecutive redirects to another leader that are followed.
-const REDIRECT_ATTEMPTS: usize = 3;
+pub(super) const REDIRECT_ATTEMPTS: usize = 3;
 /// A connection that has lasted this long resets the back-off.
 pub(super) const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 /// Interval at which the same problem with a server is logged again.
@@ -103,7 +104,7 @@ impl ServerErrorThrottle {
 
 /// Why an agent stream ended.
 #[derive(Debug)]
-enum StreamEnd {
+pub(super) enum StreamEnd {
     /// The server returned the leader's address.
     Leader(String),
     /// Any other reason: try the next server.
@@ -150,6 +151,7 @@ pub(super) struct LeaderLink {
     events: mpsc::Sender<Event>,
     from_event_loop: mpsc::Receiver<ToLink>,
     outbox: Outbox,
+    assignments: AssignmentCache,
     /// Time zero for the rate limit of reports.
     created_at: Instant,
     /// When the last message arrived on a stream that has since been lost.
@@ -198,6 +200,7 @@ impl LeaderLink {
             events,
             from_event_loop,
             outbox: Outbox::default(),
+            assignments: AssignmentCache::default(),
             created_at: Instant::now(),
             last_contact: None,
             goodbye: false,
@@ -335,7 +338,12 @@ impl LeaderLink {
 
     fn enqueue(&mut self, message: ToLink) {
         match message {
-            ToLink::Report(report) => self.outbox.put(*report),
+            ToLink::Report(report) => {
+                if report.status.ended() {
+                    self.assignments.remove(report.id);
+                }
+                self.outbox.put(*report);
+            }
             ToLink::Running(running) => self.running = running,
             ToLink::StartDuration(millis) if self.starts.len() < AGENT_QUEUE_MAX => {
                 self.starts.push(millis);
@@ -372,6 +380,8 @@ impl LeaderLink {
             term: self.identity.term,
             fetches_images: true,
             renamed: self.identity.renamed,
+            known_assignments: self.assignments.offer(),
+            ..Hello::default()
         });
         // The channel is new and has capacity.
         let _ = to_leader.try_send(FromAgent { message: Some(hello) });
@@ -475,7 +485,7 @@ pub(super) async fn connect(net: &SharedNet, address: &str) -> Result<Channel, S
         .map_err(|error| error.to_string())
 }
 
-async fn receive_welcome(stream: &mut Streaming<ToAgent>) -> Result<Welcome, StreamEnd> {
+pub(super) async fn receive_welcome(stream: &mut Streaming<ToAgent>) -> Result<Welcome, StreamEnd> {
     match stream.message().await? {
         Some(ToAgent { message: Some(to_agent::Message::Welcome(welcome)) }) => Ok(welcome),
         Some(_) => Err(StreamEnd::Broken(
@@ -615,18 +625,26 @@ impl LeaderStream {
             }
             Some(to_agent::Message::Heartbeat(_)) | None => {}
             Some(to_agent::Message::ReportsAck(ack)) => link.outbox.acknowledged(ack.sequence),
-            Some(to_agent::Message::Sync(Sync { run, stop, ended, more })) => {
-                self.snapshot.run.extend(decode_assignments(&run)?);
+            Some(to_agent::Message::Sync(Sync { mut run, stop, ended, more, kept })) => {
+                let kept = link.assignments.resolve(&kept);
+                run.extend(kept.ok_or("the server named an unknown assignment")?);
+                self.snapshot.run.extend(decode_assignments(&run, &mut link.assignments)?);
                 self.snapshot.stop.extend(decode_stops(stop)?);
                 self.snapshot.ended.extend(ended.into_iter().map(AllocId));
                 if !more {
-                    let everything = std::mem::take(&mut self.snapshot);
+                    let mut everything = std::mem::take(&mut self.snapshot);
+                    everything.run.sort_by_key(|order| order.id);
+                    link.assignments.finish_sync(|id| {
+                        everything.run.binary_search_by_key(id, |order| order.id).is_ok()
+                    });
                     let event = converge::Event::Sync(everything);
                     self.incoming.push_back(Event::Reconcile(event));
                 }
             }
             Some(to_agent::Message::Orders(Orders { run, stop, forget })) => {
-                let (run, stop) = (decode_assignments(&run)?, decode_stops(stop)?);
+                let (run, stop) =
+                    (decode_assignments(&run, &mut link.assignments)?, decode_stops(stop)?);
+                forget.iter().for_each(|id| link.assignments.remove(AllocId(*id)));
                 let forget = forget.into_iter().map(AllocId).collect();
                 let event = converge::Event::Orders { run, stop, forget };
                 self.incoming.push_back(Event::Reconcile(event));
@@ -657,11 +675,16 @@ impl LeaderStream {
     }
 }
 
-fn decode_assignments(run: &[bytes::Bytes]) -> Result<Vec<Assignment>, String> {
-    run.iter().map(decode_assignment).collect()
+fn decode_assignments(
+    run: &[bytes::Bytes],
+    cache: &mut AssignmentCache,
+) -> Result<Vec<Assignment>, String> {
+    run.iter()
+        .map(|bytes| decode_assignment(bytes).inspect(|order| cache.insert(order.id, bytes)))
+        .collect()
 }
 
-fn decode_assignment(bytes: &bytes::Bytes) -> Result<Assignment, String> {
+pub(super) fn decode_assignment(bytes: &bytes::Bytes) -> Result<Assignment, String> {
     rpc::unpack(bytes).map_err(|error| {
         format!("can't decode an order ({error}); is this agent older than the leader?")
     })

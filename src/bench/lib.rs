@@ -4,6 +4,7 @@
 //! the flags from `config`, and `tables` formats its rows.
 
 use crate as bench;
+use orch_agent as agent;
 use orch_auth as auth;
 use orch_config as config;
 use orch_consensus as consensus;

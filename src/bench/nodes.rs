@@ -8,26 +8,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{StreamExt, TryStreamExt};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
 
 use super::error::{ServerError, setup};
 use super::figures::{FigureRow, distribution, figure, resident_mib};
 use super::servers::{LocalServer, LocalServers};
+use crate::agent::simulate::{SimulatedAgent, SimulatedStatus};
 use crate::consensus::{self, Consensus};
-use crate::model::allocation::{AllocReport, AllocStatus, Assignment, Health};
+use crate::env::Env;
+use crate::model::allocation::AllocStatus;
 use crate::model::job::{JobKind, JobSpec, Placement, TaskRuntime, TaskSpec};
-use crate::model::limits::{AGENT_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::NodeName;
 use crate::model::node::{NodeSpec, NodeState};
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::Millis;
-use crate::rpc::v1::agents_client::AgentsClient;
-use crate::rpc::v1::{self, from_agent, to_agent};
-use crate::rpc::{pack, unpack};
 use crate::server;
 use crate::state::{AllocChange, Command, Event, Request};
 
@@ -50,8 +47,6 @@ pub struct Options {
 
 /// Agents per connection; a server accepts at most 200 streams on one.
 pub(super) const AGENTS_PER_CONNECTION: usize = 100;
-/// Delay before an agent connects again.
-const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Agents that connect at the same time.
 const PARALLEL_CONNECTS: usize = 64;
 /// Timeout for connecting all agents, and for replacing all lost replicas.
@@ -261,8 +256,7 @@ impl EventObserver {
 #[derive(Clone, Default)]
 pub(super) struct HeartbeatControl {
     begun: CancellationToken,
-    beats: Arc<std::sync::atomic::AtomicU64>,
-    last: Arc<std::sync::Mutex<BTreeMap<NodeName, Instant>>>,
+    agents: watch::Sender<BTreeMap<NodeName, watch::Receiver<SimulatedStatus>>>,
 }
 
 impl HeartbeatControl {
@@ -271,11 +265,15 @@ impl HeartbeatControl {
     }
 
     fn heartbeats(&self) -> u64 {
-        self.beats.load(std::sync::atomic::Ordering::Relaxed)
+        self.agents.borrow().values().map(|status| status.borrow().heartbeats).sum()
     }
 
     fn last_heartbeats(&self) -> BTreeMap<NodeName, Instant> {
-        self.last.lock().map(|last| last.clone()).unwrap_or_default()
+        let agents = self.agents.borrow();
+        agents
+            .iter()
+            .filter_map(|(node, status)| Some((node.clone(), status.borrow().last_sent?)))
+            .collect()
     }
 }
 
@@ -295,189 +293,62 @@ pub(super) async fn connect_all_as(
     silence: HeartbeatControl,
     describe: fn(usize, &mut NodeSpec),
 ) -> Result<Vec<NodeName>, ServerError> {
-    let mut channels = Vec::new();
-    for _ in 0..options.nodes.div_ceil(AGENTS_PER_CONNECTION) {
-        let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(setup)?;
-        channels.push(endpoint.tcp_nodelay(true).connect().await.map_err(setup)?);
-    }
+    // Each agent has a connection, whose other end may be in this process too.
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).map_err(setup)?;
     futures::stream::iter(0..options.nodes)
-        .map(|number| {
-            let channel = channels[number / AGENTS_PER_CONNECTION].clone();
-            let (options, silence) = (options.clone(), silence.clone());
-            async move {
-                let agent =
-                    SimulatedAgent::connect(number, &options, channel.clone(), describe).await?;
-                let name = agent.name.clone();
-                let silence = (number < options.silent).then_some(silence.clone()).ok_or(silence);
-                // Spreads the heartbeats evenly, as in a real cluster.
-                let share = number as f64 / options.nodes.max(1) as f64;
-                let first = options.heartbeat.as_duration().mul_f64(share);
-                tokio::spawn(async move {
-                    let mut agent = agent;
-                    while agent.run(options.heartbeat.as_duration(), first, &silence).await {
-                        // Reconnects after a delay, like a real agent.
-                        tokio::time::sleep(RECONNECT_DELAY).await;
-                        match SimulatedAgent::connect(number, &options, channel.clone(), describe)
-                            .await
-                        {
-                            Ok(again) => agent = again,
-                            Err(_) => return,
-                        }
-                    }
-                });
-                Ok(name)
-            }
-        })
+        .map(|number| connect(number, options.silent, addr.clone(), silence.clone(), describe))
         .buffered(PARALLEL_CONNECTS)
         .try_collect()
         .await
 }
 
-/// A simulated agent that reports all replicas as running.
-struct SimulatedAgent {
-    name: NodeName,
-    to: mpsc::Sender<v1::FromAgent>,
-    from: tonic::Streaming<v1::ToAgent>,
-    sequence: u64,
-    /// The IDs of its allocations.
-    allocs: BTreeSet<u64>,
-}
-
-impl SimulatedAgent {
-    async fn connect(
-        number: usize,
-        options: &Options,
-        channel: Channel,
-        describe: fn(usize, &mut NodeSpec),
-    ) -> Result<Self, ServerError> {
-        let works = number < 2 * options.silent;
-        let mut spec = NodeSpec {
-            name: format!("node-{number}").parse().map_err(setup)?,
-            agent_id: number as u64 + 1,
-            address: "127.0.0.1".to_owned(),
-            class: String::new(),
-            attributes: works.then(|| ("work".to_owned(), "yes".to_owned())).into_iter().collect(),
-            resources: Resources {
-                cpu_milli: 4000,
-                memory: 8 << 30,
-                disk: 1 << 40,
-                gpu: 0,
-                gpu_milli: 0,
-            },
-            runtimes: BTreeSet::from(["process".to_owned()]),
-            volume_roots: Vec::new(),
-            port_range: (20_000, 31_999),
-            version: String::new(),
-        };
-        describe(number, &mut spec);
-        let node = pack(&spec).map_err(setup)?.into();
-        let (to, queue) = mpsc::channel(AGENT_QUEUE_MAX);
-        let hello = from_agent::Message::Hello(v1::Hello { node, ..v1::Hello::default() });
-        to.send(v1::FromAgent { message: Some(hello) }).await.map_err(setup)?;
-        let mut client =
-            AgentsClient::new(channel).max_decoding_message_size(RPC_MESSAGE_BYTES_MAX);
-        let from = client.attach(ReceiverStream::new(queue)).await.map_err(setup)?.into_inner();
-        Ok(Self { name: spec.name, to, from, sequence: 0, allocs: BTreeSet::new() })
-    }
-
-    /// Sends heartbeats until the stream ends. Returns whether to reconnect. With `Ok`, it stops
-    /// sending when the signal comes, but keeps the stream open, like a host that hangs.
-    async fn run(
-        &mut self,
-        every: Duration,
-        first: Duration,
-        silence: &Result<HeartbeatControl, HeartbeatControl>,
-    ) -> bool {
-        let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + first, every);
-        let (shared, falls) = match silence {
-            Ok(shared) => (shared, true),
-            Err(shared) => (shared, false),
-        };
-        let mut last = Instant::now();
-        loop {
-            tokio::select! {
-                biased;
-                () = shared.begun.cancelled(), if falls => {
-                    if let Ok(mut heartbeats) = shared.last.lock() {
-                        heartbeats.insert(self.name.clone(), last);
-                    }
-                    break;
-                }
-                _ = tick.tick() => {
-                    self.sequence += 1;
-                    let heartbeat = v1::Heartbeat {
-                        sequence: self.sequence,
-                        stats: Some(self.stats()),
-                    };
-                    if !self.send(from_agent::Message::Heartbeat(heartbeat)).await {
-                        return true;
-                    }
-                    last = Instant::now();
-                    shared.beats.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                }
-                message = self.from.message() => {
-                    let Ok(Some(message)) = message else { return true };
-                    let assigned = match message.message {
-                        Some(to_agent::Message::Sync(sync)) => sync.run,
-                        Some(to_agent::Message::Orders(orders)) => orders.run,
-                        _ => continue,
-                    };
-                    if !assigned.is_empty() {
-                        last = Instant::now();
-                        if !self.report(assigned.iter().map(|order| order.as_ref())).await {
-                            return true;
-                        }
-                    }
-                }
-            }
+async fn connect(
+    number: usize,
+    silent: usize,
+    addr: String,
+    silence: HeartbeatControl,
+    describe: fn(usize, &mut NodeSpec),
+) -> Result<NodeName, ServerError> {
+    let works = number < 2 * silent;
+    let mut spec = NodeSpec {
+        name: format!("node-{number}").parse().map_err(setup)?,
+        agent_id: number as u64 + 1,
+        address: "127.0.0.1".to_owned(),
+        class: String::new(),
+        attributes: works.then(|| ("work".to_owned(), "yes".to_owned())).into_iter().collect(),
+        resources: Resources {
+            cpu_milli: 4000,
+            memory: 8 << 30,
+            disk: 1 << 40,
+            ..Resources::default()
+        },
+        runtimes: BTreeSet::from(["process".to_owned()]),
+        volume_roots: Vec::new(),
+        port_range: (20_000, 31_999),
+        version: String::new(),
+    };
+    describe(number, &mut spec);
+    let name = spec.name.clone();
+    let agent = SimulatedAgent::new(spec, vec![addr], Env::machine());
+    let mut status = agent.status();
+    silence.agents.send_modify(|agents| {
+        agents.insert(name.clone(), agent.status());
+    });
+    let hang = if number < silent { silence.begun } else { CancellationToken::new() };
+    tokio::spawn(async move {
+        let mut running = Box::pin(agent.run(CancellationToken::new()));
+        if hang.run_until_cancelled(&mut running).await.is_none() {
+            // Its stream stays open, like that of a host that hangs.
+            std::future::pending::<()>().await;
         }
-        // Keeps the stream open until the server ends it.
-        while let Ok(Some(_)) = self.from.message().await {}
-        false
+    });
+    let connected = async { status.wait_for(|status| status.term != 0).await.is_ok() };
+    if tokio::time::timeout(WAIT_TIMEOUT, connected).await == Ok(true) {
+        return Ok(name);
     }
-
-    /// Statistics that vary, as real usage does.
-    fn stats(&self) -> v1::NodeStats {
-        let of = |alloc: &u64| {
-            let busy = (alloc.wrapping_mul(31) + self.sequence) % 20;
-            v1::AllocUsage {
-                alloc: *alloc,
-                cpu: busy as f64 / 400.0,
-                memory: (8 + busy) << 20,
-                memory_limit: 64 << 20,
-            }
-        };
-        let allocs: Vec<_> = self.allocs.iter().map(of).collect();
-        let cpu_used = allocs.iter().map(|alloc| alloc.cpu).sum();
-        let memory_used = allocs.iter().map(|alloc| alloc.memory).sum();
-        v1::NodeStats { cpu_used, memory_used, allocs, ..v1::NodeStats::default() }
-    }
-
-    async fn send(&self, message: from_agent::Message) -> bool {
-        self.to.send(v1::FromAgent { message: Some(message) }).await.is_ok()
-    }
-
-    async fn report(&mut self, orders: impl Iterator<Item = &[u8]>) -> bool {
-        let mut reports = Vec::new();
-        for order in orders {
-            let Ok(order) = unpack::<Assignment>(order) else { return false };
-            self.allocs.insert(order.id.0);
-            let report = AllocReport {
-                id: order.id,
-                generation: order.grant.generation,
-                status: AllocStatus::Running,
-                health: Health::Healthy,
-                ready: true,
-                tasks: BTreeMap::new(),
-                message: String::new(),
-            };
-            let Ok(report) = pack(&report) else { return false };
-            reports.push(report.into());
-        }
-        self.sequence += 1;
-        let reports = v1::Reports { sequence: self.sequence, reports };
-        self.send(from_agent::Message::Reports(reports)).await
-    }
+    let SimulatedStatus { refusal, problem, .. } = status.borrow().clone();
+    Err(setup(format!("{name} did not connect: {}", refusal.or(problem).unwrap_or_default())))
 }
 
 /// CPU seconds used by all threads of this process except the agents'.

@@ -23,6 +23,9 @@ pub enum SettingsError {
     /// Any client could state its own address.
     #[error("--proxy-protocol needs the addresses of the balancer in front; add --trusted-proxy")]
     ProxyProtocol,
+    /// A setting needs a real node.
+    #[error("--simulate can't be used with --proxy or --drain-on-stop; leave them out")]
+    Simulate,
     /// The join token was given twice.
     #[error("--token and --token-file can't be used together; leave out one of them")]
     TwoTokens,

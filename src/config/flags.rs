@@ -21,7 +21,7 @@ use crate::auth;
 use crate::model::agent;
 use crate::model::certificate::AcmeConfig;
 use crate::model::cluster_network::NetworkRange;
-use crate::model::limits::SCRAPE_SERIES_MAX;
+use crate::model::limits::{SCRAPE_SERIES_MAX, SIMULATED_NODES_MAX};
 use crate::model::marathon;
 use crate::model::name::{NodeName, ServerName};
 use crate::model::proxy;
@@ -151,6 +151,10 @@ pub struct AgentFlags {
     /// On SIGTERM, drain this node with this deadline, and remove it [default: tasks keep running]
     #[arg(long, env = "ORCH_DRAIN_ON_STOP", value_name = "TIME", value_parser = timeout)]
     pub drain_on_stop: Option<Millis>,
+    /// Simulate this many nodes, which run nothing, to size a cluster that has no real nodes
+    #[arg(long, env = "ORCH_SIMULATE", value_name = "N")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SIMULATED_NODES_MAX)))]
+    pub simulate: Option<u32>,
     /// Address to listen on for /healthz and /readyz, without TLS [default: none]
     #[arg(long, env = "ORCH_HEALTH_ADDR", value_name = "IP:PORT")]
     pub health_addr: Option<SocketAddr>,
@@ -459,6 +463,8 @@ pub struct ProcessConfig {
     pub server: Option<ServerPart>,
     /// The agent, if any.
     pub agent: Option<agent::Config>,
+    /// The number of simulated agents that run in its place.
+    pub simulate: Option<u32>,
     /// How an agent without a server in the same process joins the cluster; none: without
     /// certificates.
     pub joins: Option<auth::config::Config>,
@@ -593,7 +599,14 @@ impl ServerFlags {
             acme,
         };
         let agent = agent.map(|agent| agent::Config { insecure: self.insecure, ..agent });
-        Ok(ProcessConfig { server: Some(server), agent, joins: None, proxy, health_addr: None })
+        Ok(ProcessConfig {
+            server: Some(server),
+            agent,
+            simulate: None,
+            joins: None,
+            proxy,
+            health_addr: None,
+        })
     }
 }
 
@@ -649,12 +662,16 @@ impl AgentFlags {
             token.map(|token| token.parse().map_err(SettingsError::ProxyToken)).transpose()?;
         let proxy_joins = joins.clone().map(|joins| auth::config::Config { token, ..joins });
         let proxy = self.node.proxy.part(&name.0, &self.data_dir, servers.clone(), proxy_joins)?;
+        if self.simulate.is_some() && (proxy.is_some() || self.drain_on_stop.is_some()) {
+            return Err(SettingsError::Simulate);
+        }
         let mut agent = self.node.config(name, self.data_dir.clone(), servers, false);
         agent.insecure = self.insecure;
         agent.drain_on_stop = self.drain_on_stop;
         Ok(ProcessConfig {
             server: None,
             agent: Some(agent),
+            simulate: self.simulate,
             joins,
             proxy,
             health_addr: self.health_addr,
@@ -725,6 +742,7 @@ impl DevFlags {
         Ok(ProcessConfig {
             server: Some(server),
             agent: Some(agent),
+            simulate: None,
             joins: None,
             proxy,
             health_addr: None,

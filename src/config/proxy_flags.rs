@@ -165,6 +165,7 @@ impl ProxyFlags {
         Ok(ProcessConfig {
             server: None,
             agent: None,
+            simulate: None,
             joins: None,
             proxy,
             health_addr: self.health_addr,

@@ -31,6 +31,9 @@ const REQUESTS_PER_VIEW: usize = 1024;
 const BYTES_PER_VIEW: usize = 8 << 20;
 /// Bytes of entries that are applied before other async tasks get a turn.
 const BYTES_PER_TURN: usize = 256 << 10;
+/// A checksum reads the whole state, so checkpoints are one more interval apart for each so many
+/// allocations.
+const ALLOCS_PER_CHECKPOINT_INTERVAL: usize = 100_000;
 
 /// The state at an index at which all servers compute its checksum.
 #[derive(Debug)]
@@ -238,7 +241,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             };
             self.last_applied = Some(entry.log_id);
             self.observer.notify(index, &self.state);
-            if index.is_multiple_of(self.checkpoint_every) {
+            let stretch = 1 + self.state.alloc_count() / ALLOCS_PER_CHECKPOINT_INTERVAL;
+            if index.is_multiple_of(self.checkpoint_every.saturating_mul(stretch as u64)) {
                 // Skipped if the receiver is still busy.
                 let _ = self.checkpoints.try_send(Checkpoint { index, state: self.state.clone() });
             }

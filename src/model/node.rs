@@ -50,6 +50,13 @@ impl NodeSpec {
     /// The attribute of nodes whose agents know the options of tasks; those of release 0.1.0 would
     /// ignore them.
     pub const OPTIONS: &str = "task.options";
+    /// The address of simulated nodes. It never resolves, so that no host gets their traffic.
+    pub const SIMULATED_ADDRESS: &str = "simulated.invalid";
+
+    /// Whether the node belongs to `orch agent --simulate`, and runs nothing.
+    pub fn is_simulated(&self) -> bool {
+        self.address == Self::SIMULATED_ADDRESS
+    }
 
     /// The address of published ports: an IP address, if the agent knows it.
     pub fn advertised_address(&self) -> &str {

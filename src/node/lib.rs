@@ -30,6 +30,7 @@ mod process;
 mod proxy;
 mod running_server;
 mod security;
+mod simulate;
 
 pub use self::error::NodeError;
 pub use self::parts::Parts;

@@ -9,7 +9,7 @@ use super::error::NodeError;
 use super::health::{self, Readiness};
 use super::proxy::{RunningProxy, member};
 use super::running_server::Server;
-use super::security;
+use super::{security, simulate};
 use crate::config::{ProcessConfig, StopSignals};
 use crate::env::Env;
 use crate::model::access::{MemberId, MemberRole};
@@ -40,6 +40,16 @@ async fn run_parts(
     let (process, stop) = (settings.borrow_and_update().clone(), signals.graceful.clone());
     let readiness = Readiness::new(&process, &stop);
     let _probes = health::serve(process.health_addr, readiness.clone()).await?;
+    if let Some((count, config)) = process.simulate.zip(process.agent.as_ref()) {
+        let _reloading = AbortOnDropHandle::new(tokio::spawn(async move {
+            while settings.changed().await.is_ok() {
+                tracing::warn!("simulated nodes keep their settings until a restart");
+            }
+        }));
+        started();
+        let joins = process.joins.as_ref();
+        return simulate::run(count, config, joins, &stop, &readiness.registered).await;
+    }
     let env = Env::machine();
     let metrics = Metrics::new()?;
     let server = match process.server {

@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::agents::hub::{AgentHub, AgentPeers, HubController, HubEvent, ImageFetchResult};
+use crate::agents::reports::NodeReports;
 use crate::agents::service::AgentService;
 use crate::agents::sessions::{SessionChannels, SessionError};
 use crate::agents::usage::AgentUsage;
@@ -42,6 +43,7 @@ pub(super) struct Inner {
     pub(super) config: Config,
     pub(super) metrics: Metrics,
     pub(super) hub: mpsc::Sender<HubEvent>,
+    pub(super) reports: mpsc::Sender<NodeReports>,
     pub(super) peers: watch::Receiver<AgentPeers>,
     /// Answers of agents for the planners.
     pub(super) fetched: mpsc::Sender<ImageFetchResult>,
@@ -81,7 +83,8 @@ pub fn start(
         peers_tx,
         fetched.clone(),
     );
-    supervisor.spawn(HubController { hub: owner, events });
+    let (reports, reported) = mpsc::channel(HUB_QUEUE_MAX);
+    supervisor.spawn(HubController { hub: owner, events, reported });
     supervisor.spawn(PlanningLoop {
         consensus: consensus.clone(),
         config,
@@ -104,6 +107,7 @@ pub fn start(
         config,
         metrics,
         hub,
+        reports,
         peers,
         fetched,
         sessions,

@@ -64,6 +64,7 @@ mod secrets;
 mod security;
 mod server;
 mod settings;
+mod simulated_nodes;
 mod sources;
 mod survival;
 mod topics;

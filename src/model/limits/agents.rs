@@ -89,6 +89,10 @@ pub const SESSION_CHUNK_BYTES: usize = 64 << 10;
 pub const AGENT_ENDED_KEPT: usize = 100;
 /// Server addresses that an agent stores. Internal.
 pub const AGENT_SERVERS_MAX: usize = 64;
+/// Assignments that a reconnecting agent need not receive again. Internal.
+pub const KNOWN_ASSIGNMENTS_MAX: usize = 4096;
+/// Nodes of one `orch agent --simulate`.
+pub const SIMULATED_NODES_MAX: u32 = 20_000;
 /// Bytes of the file in which `docker login` stores credentials.
 pub const DOCKER_CONFIG_BYTES_MAX: usize = 1 << 20;
 /// Bytes of one reply of a container engine. Internal.

@@ -1,8 +1,11 @@
 //! Tracks the assignments that an agent has received, and computes the next changes to send. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::encoder::AssignmentEncoder;
 use crate::limits::ORDERS_BYTES;
 use crate::model::allocation::{AllocStatus, Allocation, Desired};
 use crate::model::name::{AllocId, NodeName};
@@ -45,7 +48,7 @@ impl SentAssignments {
     }
 
     /// Starts the tracking: returns everything in the state for the node, in chunks of limited
-    /// size.
+    /// size. Assignments whose hashes are `known` to the agent are only named.
     ///
     /// # Errors
     /// If an assignment can't be encoded; the tracking can't be used then.
@@ -53,19 +56,24 @@ impl SentAssignments {
         &mut self,
         state: &State,
         node: &NodeName,
+        known: BTreeSet<u64>,
+        encoder: &mut AssignmentEncoder,
     ) -> Result<Vec<v1::Sync>, CodecError> {
         self.last_sent.clear();
-        let mut pieces = OrderChunks::default();
-        self.collect_changes(state, node, &mut pieces)?;
-        for alloc in state.allocs_on(node).filter(|alloc| alloc.status == AllocStatus::Lost) {
+        let mut pieces = OrderChunks { known, ..OrderChunks::default() };
+        for alloc in state.allocs_on(node) {
+            self.update(state, alloc, encoder, &mut pieces)?;
             // Adopted containers may run without labels of orch.
-            if let Some(assignment) = adopted_assignment(state, alloc)? {
+            if alloc.status == AllocStatus::Lost
+                && let Some(assignment) = adopted_assignment(state, alloc)?
+            {
                 pieces.stop(alloc.id, alloc.grant.generation, assignment);
             }
         }
         let ended =
             self.last_sent.iter().filter(|(_, last_sent)| **last_sent == LastSentOrder::Ended);
         let ended: Vec<u64> = ended.map(|(id, _)| id.0).collect();
+        let mut kept = std::mem::take(&mut pieces.kept);
         let pieces = pieces.finish();
         let count = pieces.len().max(1);
         let mut pieces = pieces.into_iter();
@@ -77,65 +85,80 @@ impl SentAssignments {
                 stop: piece.stop,
                 ended: if last { ended.clone() } else { Vec::new() },
                 more: !last,
+                kept: std::mem::take(&mut kept),
             }
         });
         Ok(syncs.collect())
     }
 
-    /// The changes for the node since the last call, in chunks of limited size; none if nothing has
-    /// changed.
+    /// The changes of these allocations of the node, in chunks of limited size; none if the agent
+    /// has them all.
     ///
     /// # Errors
     /// Like [`SentAssignments::sync`].
     pub(crate) fn changes(
         &mut self,
         state: &State,
-        node: &NodeName,
+        mut ids: Vec<AllocId>,
+        encoder: &mut AssignmentEncoder,
     ) -> Result<Vec<v1::Orders>, CodecError> {
+        ids.sort_unstable();
+        ids.dedup();
         let mut pieces = OrderChunks::default();
-        self.collect_changes(state, node, &mut pieces)?;
+        for id in ids {
+            if let Some(alloc) = state.alloc(id) {
+                self.update(state, alloc, encoder, &mut pieces)?;
+            } else if self.last_sent.remove(&id).is_some() {
+                pieces.forget(id);
+            }
+        }
         Ok(pieces.finish())
     }
 
-    fn collect_changes(
-        &mut self,
-        state: &State,
-        node: &NodeName,
-        pieces: &mut OrderChunks,
-    ) -> Result<(), CodecError> {
-        let now: BTreeMap<AllocId, LastSentOrder> =
-            state.allocs_on(node).map(|alloc| (alloc.id, LastSentOrder::of(alloc))).collect();
-        let differs =
-            |id: &AllocId, last_sent: &LastSentOrder| self.last_sent.get(id) != Some(last_sent);
-        if now.iter().any(|(id, last_sent)| {
-            matches!(last_sent, LastSentOrder::Run(_)) && differs(id, last_sent)
-        }) {
-            for mut assignment in state.assignments(node) {
-                let last_sent = LastSentOrder::Run(assignment.grant.generation);
-                if differs(&assignment.id, &last_sent) {
-                    if self.traces
-                        && let Some(attempt) = &mut assignment.grant.attempt
-                    {
-                        Arc::make_mut(attempt).span =
-                            state.alloc(assignment.id).and_then(|alloc| state.attempt_span(alloc));
-                    }
-                    pieces.run(codec::to_bytes(&assignment)?);
+    /// The allocations that have changed, for when events were missed. None if one has ended or is
+    /// gone: a restore may be the cause, and then only a sync makes the agent stop it.
+    pub(crate) fn find_changed(&self, state: &State, node: &NodeName) -> Option<Vec<AllocId>> {
+        let (mut changed, mut found) = (Vec::new(), 0);
+        for alloc in state.allocs_on(node) {
+            let sent = self.last_sent.get(&alloc.id);
+            found += usize::from(sent.is_some());
+            if sent != Some(&LastSentOrder::of(alloc)) {
+                if alloc.ended() {
+                    return None;
                 }
+                changed.push(alloc.id);
             }
         }
-        for alloc in state.allocs_on(node) {
-            let last_sent = LastSentOrder::of(alloc);
-            if let LastSentOrder::Stop(generation) = last_sent
-                && differs(&alloc.id, &last_sent)
-            {
+        (found == self.last_sent.len()).then_some(changed)
+    }
+
+    fn update(
+        &mut self,
+        state: &State,
+        alloc: &Allocation,
+        encoder: &mut AssignmentEncoder,
+        pieces: &mut OrderChunks,
+    ) -> Result<(), CodecError> {
+        let order = LastSentOrder::of(alloc);
+        if self.last_sent.insert(alloc.id, order) == Some(order) {
+            return Ok(());
+        }
+        match order {
+            LastSentOrder::Run(_) => {
+                let Some(mut assignment) = state.assignment(alloc) else { return Ok(()) };
+                if self.traces
+                    && let Some(attempt) = &mut assignment.grant.attempt
+                {
+                    Arc::make_mut(attempt).span = state.attempt_span(alloc);
+                }
+                pieces.run(encoder.encode(&assignment)?);
+            }
+            LastSentOrder::Stop(generation) => {
                 let assignment = adopted_assignment(state, alloc)?.unwrap_or_default();
                 pieces.stop(alloc.id, generation, assignment);
             }
+            LastSentOrder::Ended => {}
         }
-        for id in self.last_sent.keys().filter(|id| !now.contains_key(id)) {
-            pieces.forget(*id);
-        }
-        self.last_sent = now;
         Ok(())
     }
 }
@@ -153,6 +176,9 @@ struct OrderChunks {
     full: Vec<v1::Orders>,
     open: v1::Orders,
     open_bytes: usize,
+    /// Hashes of the assignments that the agent has, and of those that were left out for that.
+    known: BTreeSet<u64>,
+    kept: Vec<u64>,
 }
 
 impl OrderChunks {
@@ -169,6 +195,11 @@ impl OrderChunks {
     }
 
     fn run(&mut self, assignment: Vec<u8>) {
+        if !self.known.is_empty()
+            && let Some(hash) = self.known.take(&xxh3_64(&assignment))
+        {
+            return self.kept.push(hash);
+        }
         self.open(assignment.len() + Self::SMALL).run.push(assignment.into());
     }
 

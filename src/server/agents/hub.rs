@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use imbl::OrdMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -11,6 +12,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::dispatch::SentAssignments;
+use super::encoder::AssignmentEncoder;
+use super::pacing::DispatchQueue;
+use super::reports::{self, NodeReports};
 use super::service::redirect;
 use super::sessions::{AgentSessionEnd, SessionError};
 use crate::clock::SharedClock;
@@ -18,7 +22,7 @@ use crate::consensus::controller::{Controller, ControllerResult, RunContext, Sco
 use crate::consensus::{Consensus, Leadership, View};
 use crate::handle::Config;
 use crate::limits::AGENT_SESSIONS_MAX;
-use crate::model::name::NodeName;
+use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::observe::metrics::Metrics;
 use crate::planner::NodeImages;
@@ -27,6 +31,11 @@ use crate::rpc::v1;
 use crate::rpc::v1::to_agent::Message;
 use crate::state::Event;
 use crate::view::reason::Render;
+
+/// Nodes that get their orders before other work has a turn.
+const NODES_PER_TURN: usize = 128;
+/// Delay of the next turn while nodes wait.
+const TURN_INTERVAL: Duration = Duration::from_millis(2);
 
 /// An agent's last heartbeat, with the usage of its host.
 #[derive(Debug, Clone)]
@@ -58,6 +67,8 @@ pub(crate) struct RegisteredAgent {
     pub(crate) closed: CancellationToken,
     /// Whether the agent can fetch images before it gets a replica.
     pub(crate) fetches_images: bool,
+    /// Hashes of the assignments that it has, until the first sync.
+    pub(crate) known_assignments: BTreeSet<u64>,
 }
 
 /// A session that waits for its agent.
@@ -104,10 +115,21 @@ struct AgentStream {
     id: u64,
     agent: RegisteredAgent,
     assignments: SentAssignments,
+    /// Allocations with events since the last orders.
+    changed: Vec<AllocId>,
+    /// Whether `changed` may be incomplete.
+    has_missed_events: bool,
     sessions: Arc<Semaphore>,
 }
 
 impl AgentStream {
+    /// Queues the node, unless earlier changes have done so.
+    fn enqueue(&self, queue: &mut DispatchQueue) {
+        if self.changed.is_empty() && !self.has_missed_events {
+            queue.push(self.agent.node.clone());
+        }
+    }
+
     fn end(self, status: Status) {
         // The stream may have ended by itself.
         let _ = self.agent.end.send(status);
@@ -136,6 +158,8 @@ pub(crate) struct AgentHub {
     fetched: mpsc::Sender<ImageFetchResult>,
     streams: BTreeMap<NodeName, AgentStream>,
     waiting: BTreeMap<u64, PendingSession>,
+    queue: DispatchQueue,
+    encoder: AssignmentEncoder,
     next_stream_id: u64,
     /// The term in which this server accepts agents.
     term: Option<u64>,
@@ -147,6 +171,7 @@ pub(crate) struct AgentHub {
 pub(crate) struct HubController {
     pub(crate) hub: AgentHub,
     pub(crate) events: mpsc::Receiver<HubEvent>,
+    pub(crate) reported: mpsc::Receiver<NodeReports>,
 }
 
 impl Controller for HubController {
@@ -158,7 +183,12 @@ impl Controller for HubController {
         if self.hub.term.take().is_some() {
             self.hub.end_all(&Status::unavailable("the agent streams were reset; connect again"));
         }
-        self.hub.run(&mut self.events).await;
+        let consensus = self.hub.consensus.clone();
+        tokio::select! {
+            biased;
+            () = reports::run(&consensus, &mut self.reported) => {}
+            () = self.hub.run(&mut self.events) => {}
+        }
         Ok(())
     }
 }
@@ -189,6 +219,8 @@ impl AgentHub {
             fetched,
             streams: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            queue: DispatchQueue::default(),
+            encoder: AssignmentEncoder::default(),
             next_stream_id: 0,
             term: None,
             cursor: 0,
@@ -217,6 +249,8 @@ impl AgentHub {
                         let view = views.borrow().clone();
                         self.follow(&view);
                         self.handle(event, &view);
+                        // After a leader change, thousands of syncs follow each other.
+                        tokio::task::yield_now().await;
                     }
                     None => break,
                 },
@@ -224,6 +258,10 @@ impl AgentHub {
                     if changed.is_err() {
                         break;
                     }
+                    let view = views.borrow().clone();
+                    self.follow(&view);
+                }
+                () = tokio::time::sleep(TURN_INTERVAL), if !self.queue.is_empty() => {
                     let view = views.borrow().clone();
                     self.follow(&view);
                 }
@@ -241,8 +279,17 @@ impl AgentHub {
         self.cursor = view.state.last_event();
     }
 
-    /// Sends each agent the changes since the last call.
+    /// Sends the agents whose turn it is their changes.
     fn follow(&mut self, view: &View) {
+        self.read_events(view);
+        for _ in 0..NODES_PER_TURN {
+            let Some(node) = self.queue.pop(Instant::now()) else { break };
+            self.send_changes(view, &node);
+        }
+    }
+
+    /// Queues the nodes with changes since the last call.
+    fn read_events(&mut self, view: &View) {
         let state = &view.state;
         if self.cursor == state.last_event() {
             return;
@@ -251,19 +298,20 @@ impl AgentHub {
             self.cursor = state.last_event();
             return;
         }
-        let mut touched = BTreeSet::new();
-        let mut all = false;
+        let (mut is_restored, mut has_missed_events) = (false, false);
         match state.events_after(self.cursor) {
             Ok(events) => {
                 for record in &events {
                     match &record.event {
-                        Event::AllocChanged { node, .. } if self.streams.contains_key(node) => {
-                            touched.insert(node.clone());
+                        Event::AllocChanged { node, alloc, .. } => {
+                            if let Some(agent_stream) = self.streams.get_mut(node) {
+                                agent_stream.enqueue(&mut self.queue);
+                                agent_stream.changed.push(*alloc);
+                            }
                         }
                         Event::NodeChanged { node, .. } => self.follow_node(view, node),
-                        Event::Restored => all = true,
-                        Event::AllocChanged { .. }
-                        | Event::JobChanged { .. }
+                        Event::Restored => is_restored = true,
+                        Event::JobChanged { .. }
                         | Event::JobScaled { .. }
                         | Event::DeploymentChanged { .. }
                         | Event::VariableChanged { .. }
@@ -277,22 +325,25 @@ impl AgentHub {
                     }
                 }
             }
-            Err(_) => all = true,
+            Err(_) => has_missed_events = true,
         }
         self.cursor = state.last_event();
-        if all {
+        if is_restored || has_missed_events {
             let nodes: Vec<_> = self.peers.borrow().keys().cloned().collect();
             for node in nodes {
                 self.follow_node(view, &node);
             }
+        }
+        if is_restored {
             let nodes: Vec<_> = self.streams.keys().cloned().collect();
             for node in nodes {
                 self.sync(view, &node);
             }
-            return;
-        }
-        for node in touched {
-            self.send_changes(view, &node);
+        } else if has_missed_events {
+            for agent_stream in self.streams.values_mut() {
+                agent_stream.enqueue(&mut self.queue);
+                agent_stream.has_missed_events = true;
+            }
         }
     }
 
@@ -329,7 +380,10 @@ impl AgentHub {
 
     fn sync(&mut self, view: &View, node: &NodeName) {
         let Some(agent_stream) = self.streams.get_mut(node) else { return };
-        let sent = match agent_stream.assignments.sync(&view.state, node) {
+        agent_stream.changed.clear();
+        let known = std::mem::take(&mut agent_stream.agent.known_assignments);
+        let sent = match agent_stream.assignments.sync(&view.state, node, known, &mut self.encoder)
+        {
             Ok(pieces) => pieces.into_iter().all(|piece| agent_stream.send(Message::Sync(piece))),
             Err(error) => {
                 tracing::error!(%node, %error, "can't encode the agent's assignments");
@@ -343,8 +397,19 @@ impl AgentHub {
 
     fn send_changes(&mut self, view: &View, node: &NodeName) {
         let Some(agent_stream) = self.streams.get_mut(node) else { return };
-        let sent = match agent_stream.assignments.changes(&view.state, node) {
-            Ok(pieces) => pieces.into_iter().all(|piece| agent_stream.send(Message::Orders(piece))),
+        let mut changed = std::mem::take(&mut agent_stream.changed);
+        if std::mem::take(&mut agent_stream.has_missed_events) {
+            self.queue.charge(Instant::now());
+            match agent_stream.assignments.find_changed(&view.state, node) {
+                Some(found) => changed = found,
+                None => return self.sync(view, node),
+            }
+        }
+        let sent = match agent_stream.assignments.changes(&view.state, changed, &mut self.encoder) {
+            Ok(pieces) => pieces.into_iter().all(|piece| {
+                self.queue.charge(Instant::now());
+                agent_stream.send(Message::Orders(piece))
+            }),
             Err(error) => {
                 tracing::error!(%node, %error, "can't encode the agent's orders");
                 false
@@ -368,6 +433,8 @@ impl AgentHub {
                 }
             }
             HubEvent::Open { node, request, reply } => {
+                // The agent has to know the allocation first.
+                self.send_changes(view, &node);
                 let answer = self.open(node, *request);
                 let _ = reply.send(answer);
             }
@@ -416,6 +483,8 @@ impl AgentHub {
             id,
             agent: attach,
             assignments: SentAssignments::new(self.config.traces),
+            changed: Vec::new(),
+            has_missed_events: false,
             sessions: Arc::new(Semaphore::new(AGENT_SESSIONS_MAX)),
         };
         // The queue is empty, so the message fits.
@@ -494,6 +563,8 @@ impl AgentHub {
 
     fn end_all(&mut self, status: &Status) {
         self.waiting.clear();
+        self.queue = DispatchQueue::default();
+        self.encoder = AssignmentEncoder::default();
         self.metrics.agents_connected.set(0);
         self.peers.send_replace(AgentPeers::new());
         for (_, agent_stream) in std::mem::take(&mut self.streams) {

@@ -3,10 +3,13 @@
 //! Start at `hub`, which owns the streams.
 
 pub(crate) mod dispatch;
+pub(crate) mod encoder;
 pub(crate) mod hub;
 pub(crate) mod images;
 pub(crate) mod leave;
+mod pacing;
 pub(crate) mod removable;
+pub(crate) mod reports;
 pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod stream;

@@ -16,7 +16,7 @@ use super::{leave, removable, sessions, validate};
 use crate::auth::members::GrpcCaller;
 use crate::consensus::{Consistency, Leadership, ProposeError};
 use crate::handle::Inner;
-use crate::limits::{AGENT_HELLO_TIMEOUT_MS, AGENT_QUEUE_MAX};
+use crate::limits::{AGENT_HELLO_TIMEOUT_MS, AGENT_QUEUE_MAX, KNOWN_ASSIGNMENTS_MAX};
 use crate::model::node::{NodeSpec, NodeState};
 use crate::rpc::v1;
 use crate::rpc::v1::from_agent::Message;
@@ -128,7 +128,8 @@ impl v1::agents_server::Agents for AgentService {
         else {
             return Err(Status::invalid_argument("unexpected first message (expected hello)"));
         };
-        let spec = validate::node_spec(&hello.node)?;
+        let described = if hello.node.is_empty() { &hello.simulated_node } else { &hello.node };
+        let spec = validate::node_spec(described)?;
         validate::own_node(caller.as_ref(), &spec.name)?;
         let cluster = self.inner.consensus.views().borrow().state.cluster_id();
         if cluster == 0 {
@@ -150,6 +151,7 @@ impl v1::agents_server::Agents for AgentService {
         }
         {
             let view = self.inner.consensus.views().borrow().state.clone();
+            validate::unmixed_nodes(&view, &spec)?;
             validate::node_ownership(&view, &self.inner.peers.borrow(), &spec, hello.renamed)?;
         }
         let (node, agent_id) = (spec.name.clone(), spec.agent_id);
@@ -169,6 +171,11 @@ impl v1::agents_server::Agents for AgentService {
             end,
             closed: over.clone(),
             fetches_images,
+            known_assignments: hello
+                .known_assignments
+                .into_iter()
+                .take(KNOWN_ASSIGNMENTS_MAX)
+                .collect(),
         };
         let term = leadership.term;
         let reader =

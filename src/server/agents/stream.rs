@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::hub::{HubEvent, ImageFetchResult, LastHeartbeat, RegisteredAgent};
+use super::reports::NodeReports;
 use super::service::from_propose;
 use super::validate;
 use crate::consensus::ProposeError;
@@ -104,6 +105,10 @@ impl ReportQueue {
             }
         }
         self.bytes -= bytes;
+        if self.waiting.is_empty() {
+            // Or each stream would keep the memory of its largest message.
+            self.waiting.shrink_to_fit();
+        }
         (bytes > 0).then(|| ReportBatch { reports: latest.into_values().collect(), ack })
     }
 }
@@ -239,6 +244,7 @@ impl AgentReader {
                     last_heartbeat.at = Instant::now();
                     if let Some(mut stats) = stats {
                         stats.allocs.truncate(HEARTBEAT_ALLOCS_MAX);
+                        stats.allocs.shrink_to_fit();
                         last_heartbeat.stats =
                             Some(v1::NodeStats { start_millis: Vec::new(), ..stats });
                     }
@@ -275,18 +281,19 @@ impl AgentReader {
     }
 
     fn propose(&self, mut proposal: ReportBatch) -> InFlight {
-        let (consensus, term) = (self.inner.consensus.clone(), self.term);
-        if consensus.views().borrow().state.format() < crate::state::format::THIRD {
+        if self.inner.consensus.views().borrow().state.format() < crate::state::format::THIRD {
             proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_2);
         }
-        let command = Command::ReportAllocs {
-            node: self.node.clone(),
-            agent_id: self.agent_id,
-            reports: proposal.reports,
-        };
+        let ReportBatch { reports, ack } = proposal;
+        let (reply, answer) = oneshot::channel();
+        let (node, queue) = (self.node.clone(), self.inner.reports.clone());
+        let reports =
+            NodeReports { node, agent_id: self.agent_id, term: self.term, reports, reply };
         Box::pin(async move {
-            let done = consensus.propose_one_in_term(term, command.into()).await;
-            (proposal.ack, done.map(drop))
+            // A closed queue drops the reply too.
+            let _ = queue.send(reports).await;
+            let stopping = |_| Err(ProposeError::Stopping("the agent streams were reset".into()));
+            (ack, answer.await.unwrap_or_else(stopping))
         })
     }
 

@@ -13,7 +13,7 @@ use crate::limits::{
 };
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation};
 use crate::model::name::NodeName;
-use crate::model::node::NodeSpec;
+use crate::model::node::{NodeSpec, NodeState};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::rpc::v1;
 use crate::rpc::v1::session_frame::Frame;
@@ -64,6 +64,38 @@ pub(crate) fn node_ownership(
             former = node.name
         ))),
     }
+}
+
+/// Keeps simulated and real nodes apart: a real job on a simulated node would count as running.
+///
+/// # Errors
+/// `PERMISSION_DENIED` with the remedy.
+pub(crate) fn unmixed_nodes(state: &State, spec: &NodeSpec) -> Result<(), Status> {
+    let is_simulated = spec.is_simulated();
+    let known = state.node(&spec.name).filter(|node| node.state == NodeState::Ready);
+    if known.is_some_and(|node| node.is_simulated() == is_simulated) {
+        return Ok(());
+    }
+    if is_simulated && state.pools().all().next().is_some() {
+        return Err(Status::permission_denied(
+            "the cluster has pools, which start real nodes; join a new cluster",
+        ));
+    }
+    // Real nodes count in any state, since their replicas wait for another node.
+    let other = state.nodes().find(|node| {
+        node.is_simulated() != is_simulated && (is_simulated || node.state == NodeState::Ready)
+    });
+    let Some(name) = other.map(|node| &node.name) else { return Ok(()) };
+    Err(Status::permission_denied(if is_simulated {
+        format!(
+            "the cluster has real nodes, for example {name}, and simulated ones would take its \
+             jobs without running them; join a new cluster, from orch server without --agent"
+        )
+    } else {
+        format!(
+            "the cluster has simulated nodes, for example {name}; stop orch agent --simulate first"
+        )
+    }))
 }
 
 /// Checks that an agent with a certificate registers as the node named in it.

@@ -10,7 +10,7 @@ use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec};
 use crate::model::name::JobId;
 use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::time::Timestamp;
-use crate::state::{Adoption, Command, Placement, Placements, Stamp};
+use crate::state::{Adoption, Command, Event, Placement, Placements, Stamp};
 
 const REPLICAS: u32 = 6;
 
@@ -35,6 +35,9 @@ fn job_spec(command: &str) -> Arc<JobSpec> {
 struct Cluster {
     state: State,
     index: u64,
+    /// The last event that the agent's orders cover.
+    cursor: u64,
+    encoder: AssignmentEncoder,
 }
 
 impl Cluster {
@@ -50,6 +53,22 @@ impl Cluster {
         let stamp = Stamp { index: self.index, at: Timestamp(self.index) };
         // What is refused changes nothing; that is a step too.
         let _ = self.state.apply(stamp, &command.into());
+    }
+
+    fn sync(&mut self, sent: &mut SentAssignments) -> Vec<v1::Sync> {
+        self.cursor = self.state.last_event();
+        sent.sync(&self.state, &node_name(), BTreeSet::new(), &mut self.encoder).expect("encodes")
+    }
+
+    fn changes(&mut self, sent: &mut SentAssignments) -> Vec<v1::Orders> {
+        let mut ids = Vec::new();
+        for record in self.state.events_after(self.cursor).expect("events") {
+            if let Event::AllocChanged { alloc, .. } = &record.event {
+                ids.push(*alloc);
+            }
+        }
+        self.cursor = self.state.last_event();
+        sent.changes(&self.state, ids, &mut self.encoder).expect("encodes")
     }
 
     fn place(&mut self, index: u32) {
@@ -224,19 +243,18 @@ proptest! {
     fn an_agent_knows_what_the_state_has(steps in steps()) {
         let mut cluster = Cluster::new();
         let (mut sent, mut agent) = (SentAssignments::default(), Agent::default());
-        let node = node_name();
-        agent.sync(sent.sync(&cluster.state, &node).expect("encodes"));
+        agent.sync(cluster.sync(&mut sent));
         for step in &steps {
             cluster.step(step);
             match step {
                 Step::SendChanges => {
-                    agent.orders(sent.changes(&cluster.state, &node).expect("encodes"));
+                    agent.orders(cluster.changes(&mut sent));
                     agent.check(&cluster.state);
-                    prop_assert!(sent.changes(&cluster.state, &node).expect("encodes").is_empty());
+                    prop_assert_eq!(sent.find_changed(&cluster.state, &node_name()), Some(vec![]));
                 }
                 Step::Sync => {
                     agent = Agent::default();
-                    agent.sync(sent.sync(&cluster.state, &node).expect("encodes"));
+                    agent.sync(cluster.sync(&mut sent));
                     agent.check(&cluster.state);
                 }
                 _ => {}
@@ -249,23 +267,22 @@ proptest! {
 fn only_what_changed_is_sent() {
     let mut cluster = Cluster::new();
     let mut sent = SentAssignments::default();
-    let node = node_name();
-    let syncs = sent.sync(&cluster.state, &node).expect("encodes");
+    let syncs = cluster.sync(&mut sent);
     assert_eq!(syncs, [v1::Sync::default()]);
     cluster.place(0);
     cluster.place(1);
-    let orders = sent.changes(&cluster.state, &node).expect("encodes");
+    let orders = cluster.changes(&mut sent);
     assert_eq!(orders.iter().map(|piece| piece.run.len()).collect::<Vec<_>>(), [2]);
     cluster.step(&Step::Report(0, AllocStatus::Running));
-    assert_eq!(sent.changes(&cluster.state, &node).expect("encodes"), []);
+    assert_eq!(cluster.changes(&mut sent), []);
     cluster.step(&Step::Stop(0));
-    let orders = sent.changes(&cluster.state, &node).expect("encodes");
+    let orders = cluster.changes(&mut sent);
     let stop = vec![v1::StopOrder { alloc: 1, generation: cluster.index, ..Default::default() }];
     assert_eq!(orders, [v1::Orders { stop, ..Default::default() }]);
     cluster.step(&Step::Report(0, AllocStatus::Stopped));
-    assert_eq!(sent.changes(&cluster.state, &node).expect("encodes"), []);
+    assert_eq!(cluster.changes(&mut sent), []);
     cluster.step(&Step::Collect(0));
-    let orders = sent.changes(&cluster.state, &node).expect("encodes");
+    let orders = cluster.changes(&mut sent);
     assert_eq!(orders, [v1::Orders { forget: vec![1], ..Default::default() }]);
 }
 
@@ -293,16 +310,15 @@ fn what_was_taken_over_is_named_whole_to_who_is_to_end_it() {
         orders.iter().map(containers).collect::<Vec<_>>()
     };
     let mut sent = SentAssignments::default();
-    let node = node_name();
-    sent.sync(&cluster.state, &node).expect("encodes");
+    cluster.sync(&mut sent);
     cluster.step(&Step::Stop(0));
-    let orders = sent.changes(&cluster.state, &node).expect("encodes");
+    let orders = cluster.changes(&mut sent);
     assert_eq!(named(&orders[0].stop), ["c0"]);
     // Another agent is there, without memory: the state has given up what ran there.
     cluster.step(&Step::LoseNode);
     let spec = NodeSpec { agent_id: 77, ..Node::example("n1").spec };
     cluster.apply(Command::RegisterNode { spec });
-    let sync = sent.sync(&cluster.state, &node).expect("encodes");
+    let sync = cluster.sync(&mut sent);
     assert_eq!((named(&sync[0].stop), sync[0].ended.len()), (vec!["c0".into(), "c1".into()], 2));
 }
 
@@ -315,9 +331,61 @@ fn what_is_too_much_for_one_message_comes_in_pieces() {
         cluster.place(index);
     }
     let mut sent = SentAssignments::default();
-    let syncs = sent.sync(&cluster.state, &node_name()).expect("encodes");
+    let syncs = cluster.sync(&mut sent);
     assert_eq!(syncs.iter().map(|piece| piece.more).collect::<Vec<_>>(), [true, true, false]);
     let mut agent = Agent::default();
     agent.sync(syncs);
     agent.check(&cluster.state);
+}
+
+#[test]
+fn a_reconnecting_agent_receives_only_what_it_lacks() {
+    let mut cluster = Cluster::new();
+    (0..3).for_each(|index| cluster.place(index));
+    let assignments = cluster.state.assignments(&node_name());
+    let encoded: Vec<_> = assignments.iter().map(|one| codec::to_bytes(one).unwrap()).collect();
+    let hash = xxh3_64(&encoded[0]);
+    let syncs = SentAssignments::default()
+        .sync(&cluster.state, &node_name(), [hash, 7].into(), &mut cluster.encoder)
+        .unwrap();
+    let run = encoded.into_iter().skip(1).map(Into::into).collect();
+    assert_eq!(syncs, [v1::Sync { run, kept: vec![hash], ..Default::default() }]);
+}
+
+#[test]
+fn missed_events_need_a_sync_only_if_something_has_ended() {
+    let (mut cluster, mut sent) = (Cluster::new(), SentAssignments::default());
+    cluster.place(0);
+    cluster.sync(&mut sent);
+    cluster.place(1);
+    assert_eq!(sent.find_changed(&cluster.state, &node_name()), Some(vec![AllocId(2)]));
+    assert_eq!(sent.find_changed(&Cluster::new().state, &node_name()), None);
+    cluster.step(&Step::Report(0, AllocStatus::Failed));
+    assert_eq!(sent.find_changed(&cluster.state, &node_name()), None);
+}
+
+#[test]
+fn only_a_repeated_report_counts_as_recorded() {
+    let mut cluster = Cluster::new();
+    cluster.place(0);
+    cluster.step(&Step::Report(0, AllocStatus::Running));
+    let is_recorded = |change: fn(&mut AllocReport)| {
+        let mut report = AllocReport {
+            id: AllocId(1),
+            generation: u64::MAX,
+            status: AllocStatus::Running,
+            health: Health::Unknown,
+            ready: false,
+            tasks: Default::default(),
+            message: String::new(),
+        };
+        change(&mut report);
+        crate::agents::reports::is_recorded(&cluster.state, &report)
+    };
+    assert!(is_recorded(|_| {}));
+    assert!(!is_recorded(|report| report.ready = true));
+    assert!(!is_recorded(|report| report.message.push('x')));
+    assert!(!is_recorded(|report| {
+        report.tasks.insert("web".parse().unwrap(), Default::default());
+    }));
 }
