@@ -137,6 +137,7 @@ impl State {
         }
         self.count_unsteady(before.as_deref(), Some(&alloc));
         self.count_complete(before.as_deref(), Some(&alloc));
+        self.totals.update(before.as_deref(), Some(&alloc));
         let held = before.is_some_and(|before| !before.ended());
         if held == alloc.ended() {
             self.projects.count(&alloc, !held);
@@ -221,6 +222,7 @@ impl State {
         remove_from(&mut self.allocs_on_node, &alloc.node, id);
         self.count_unsteady(Some(&alloc), None);
         self.count_complete(Some(&alloc), None);
+        self.totals.update(Some(&alloc), None);
         if !alloc.ended() {
             self.projects.count(&alloc, false);
             remove_from(&mut self.live_of_job, &alloc.job, (alloc.index, id, alloc.version));

@@ -18,7 +18,9 @@ impl State {
         job: &'s Job,
     ) -> impl Iterator<Item = &'s Arc<Allocation>> + use<'s> {
         let mut ready: Vec<_> = self
-            .allocs_of(id)
+            .live_of(id)
+            .filter(|alloc| alloc.available())
+            .take(self.totals_of(id).available as usize)
             .filter(|alloc| self.serves(job, alloc))
             .filter(|alloc| {
                 self.node(&alloc.node).is_some_and(|node| node.state == NodeState::Ready)

@@ -62,6 +62,7 @@ macro_rules! define_state {
             // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
             pub(crate) needed_by: NeededBy,
             pub(crate) autoscaled: OrdSet<JobId>,
+            pub(crate) totals: crate::totals::TotalsIndex,
             pub(crate) groups: JobGroups,
             pub(crate) avoided_by: AvoidedBy,
             pub(crate) route_owners: RouteOwners,

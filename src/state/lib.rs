@@ -60,6 +60,7 @@ mod table;
 mod time;
 mod together;
 pub mod topics;
+pub mod totals;
 pub mod traces;
 pub mod variables;
 pub mod znodes;

@@ -23,6 +23,8 @@ use crate::model::variable::{Layer, Variable, VariableKey, VariablePath};
 pub struct NodeUse {
     /// The sum of all allocations that have not ended.
     pub resources: Resources,
+    /// Their number.
+    pub allocations: u32,
     /// Their host ports.
     pub ports: OrdSet<(u16, Protocol)>,
     /// The GPUs in use.
@@ -34,6 +36,7 @@ pub struct NodeUse {
 impl NodeUse {
     /// Adds an allocation.
     pub fn reserve(&mut self, alloc: &Allocation) {
+        self.allocations += 1;
         self.resources = self.resources.plus(alloc.reserved);
         self.unreserved += u32::from(alloc.reserved.memory == 0);
         self.ports.extend(alloc.reserved_ports.iter().copied());
@@ -42,6 +45,7 @@ impl NodeUse {
 
     /// Removes an allocation.
     pub fn release(&mut self, alloc: &Allocation) {
+        self.allocations = self.allocations.saturating_sub(1);
         self.resources = self.resources.minus(alloc.reserved);
         self.unreserved = self.unreserved.saturating_sub(u32::from(alloc.reserved.memory == 0));
         for port in &alloc.reserved_ports {

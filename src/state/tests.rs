@@ -24,6 +24,7 @@ mod previews;
 mod sources;
 mod time;
 mod topics;
+mod totals;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,0 +1,131 @@
+//! Totals of each job's allocations, so that lists and metrics need not read them, and checkpoints,
+//! with which a follower that has missed events finds the jobs that changed.
+//!
+//! Both are derived, and `apply` decides nothing by them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use super::{Job, State};
+use crate::model::allocation::{AllocStatus, Allocation, Health};
+use crate::model::deployment::{Deployment, DeploymentId};
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::Node;
+use crate::model::resources::Resources;
+
+const STATUSES: usize = AllocStatus::Lost as usize + 1;
+
+/// The totals of one job's allocations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct AllocTotals {
+    by_status: [u32; STATUSES],
+    /// Those that can receive traffic.
+    pub available: u32,
+    /// Those that have not ended, and are unhealthy or can't be scraped.
+    pub with_warning: u32,
+    /// The reservations of those that have not ended.
+    pub reserved: Resources,
+}
+
+impl AllocTotals {
+    /// The number of allocations with a status.
+    pub fn count(&self, status: AllocStatus) -> u32 {
+        self.by_status[status as usize]
+    }
+
+    fn add(&mut self, alloc: &Allocation, sign: i32) {
+        let add = |sum: &mut u32, counts: bool| {
+            *sum = sum.saturating_add_signed(sign * i32::from(counts));
+        };
+        add(&mut self.by_status[alloc.status as usize], true);
+        if alloc.ended() {
+            return;
+        }
+        add(&mut self.available, alloc.available());
+        let has_scrape_error = alloc.tasks.values().any(|task| !task.scrape_error.is_empty());
+        add(&mut self.with_warning, has_scrape_error || alloc.health == Health::Unhealthy);
+        let change = if sign > 0 { Resources::plus } else { Resources::minus };
+        self.reserved = change(self.reserved, alloc.reserved);
+    }
+}
+
+/// The totals of all jobs that have allocations. Each change of an allocation gives its job's row
+/// another address than it has in any clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TotalsIndex(OrdMap<JobId, Arc<AllocTotals>>);
+
+impl TotalsIndex {
+    /// Counts an allocation that is added, changed or removed.
+    pub(crate) fn update(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
+        let Some(Allocation { job, .. }) = now.or(before) else { return };
+        let update = |totals: &mut AllocTotals| {
+            before.into_iter().for_each(|alloc| totals.add(alloc, -1));
+            now.into_iter().for_each(|alloc| totals.add(alloc, 1));
+        };
+        if let Some(totals) = self.0.get_mut(job) {
+            update(Arc::make_mut(totals));
+            if totals.by_status == [0; STATUSES] {
+                self.0.remove(job);
+            }
+        } else {
+            let mut totals = AllocTotals::default();
+            update(&mut totals);
+            self.0.insert(job.clone(), Arc::new(totals));
+        }
+    }
+}
+
+/// The jobs of a state, to compare with a later one. Unlike a state, it keeps no allocation in
+/// memory.
+#[derive(Debug, Clone)]
+pub struct JobCheckpoint {
+    jobs: OrdMap<JobId, Arc<Job>>,
+    deployments: OrdMap<DeploymentId, Arc<Deployment>>,
+    nodes: OrdMap<NodeName, Arc<Node>>,
+    totals: TotalsIndex,
+}
+
+fn is_same<T>(one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
+    one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
+}
+
+impl State {
+    /// The totals of a job's allocations.
+    pub fn totals_of(&self, job: &JobId) -> AllocTotals {
+        self.totals.0.get(job).map(|totals| **totals).unwrap_or_default()
+    }
+
+    /// Those of each job that has allocations.
+    pub fn totals(&self) -> impl Iterator<Item = (&JobId, &AllocTotals)> {
+        self.totals.0.iter().map(|(id, totals)| (id, &**totals))
+    }
+
+    /// A checkpoint for [`Self::jobs_changed_since`]; takes constant time.
+    pub fn job_checkpoint(&self) -> JobCheckpoint {
+        JobCheckpoint {
+            jobs: self.jobs.clone(),
+            deployments: self.deployments.clone(),
+            nodes: self.nodes.clone(),
+            totals: self.totals.clone(),
+        }
+    }
+
+    /// The jobs that may differ from the checkpoint's, in themselves, their deployments or their
+    /// allocations; also deleted ones. None if a node may differ, which can concern any job.
+    pub fn jobs_changed_since(&self, earlier: &JobCheckpoint) -> Option<BTreeSet<JobId>> {
+        if !self.nodes.ptr_eq(&earlier.nodes) {
+            return None;
+        }
+        let is_same_deployment =
+            |id: &DeploymentId| is_same(self.deployments.get(id), earlier.deployments.get(id));
+        let changed = self.jobs.iter().filter(|&(id, job)| {
+            !(is_same(Some(job), earlier.jobs.get(id))
+                && is_same(self.totals.0.get(id), earlier.totals.0.get(id))
+                && job.deployments.iter().all(is_same_deployment))
+        });
+        let deleted = earlier.jobs.keys().filter(|id| !self.jobs.contains_key(*id));
+        Some(changed.map(|(id, _)| id).chain(deleted).cloned().collect())
+    }
+}
