@@ -348,7 +348,10 @@ impl DryRun {
     /// Simulates the agents: starts and stops what is assigned; whether there was anything to do.
     fn simulate_agents(&mut self) -> Result<bool, Problem> {
         let mut reports: BTreeMap<_, Vec<AllocReport>> = BTreeMap::new();
-        for alloc in self.state.allocs().filter(|alloc| !alloc.ended()) {
+        let jobs = self.state.totals().filter(|(id, _)| self.state.unsteady_count(id) > 0);
+        let mut live: Vec<_> = jobs.flat_map(|(id, _)| self.state.live_of(id)).collect();
+        live.sort_unstable_by_key(|alloc| alloc.id);
+        for alloc in live {
             let status = match (alloc.is_active(), alloc.status) {
                 (true, AllocStatus::Running) => continue,
                 (true, _) => AllocStatus::Running,

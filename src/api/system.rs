@@ -73,7 +73,7 @@ pub fn with_current_gauges<T>(context: &Context, read: impl FnOnce() -> T) -> T 
 
 /// Updates the gauges that are computed from the state.
 fn refresh(context: &Context, state: &ClusterState) {
-    let mut by_status: BTreeMap<&str, i64> = [
+    let statuses = [
         AllocStatus::Pending,
         AllocStatus::Starting,
         AllocStatus::Running,
@@ -81,14 +81,10 @@ fn refresh(context: &Context, state: &ClusterState) {
         AllocStatus::Complete,
         AllocStatus::Failed,
         AllocStatus::Lost,
-    ]
-    .map(|status| (status.as_str(), 0))
-    .into();
-    for alloc in state.allocs() {
-        *by_status.entry(alloc.status.as_str()).or_default() += 1;
-    }
-    for (status, count) in by_status {
-        context.metrics.allocations.with_label_values(&[status]).set(count);
+    ];
+    for status in statuses {
+        let count: i64 = state.totals().map(|(_, totals)| i64::from(totals.count(status))).sum();
+        context.metrics.allocations.with_label_values(&[status.as_str()]).set(count);
     }
     let mut by_state: BTreeMap<&str, i64> = [NodeState::Ready, NodeState::Lost, NodeState::Left]
         .map(|state| (state.as_str(), 0))

@@ -77,7 +77,7 @@ fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (boo
             if max_parallel == 1 { "one moves".to_owned() } else { format!("{max_parallel} move") };
         return (true, format!("waits for its turn: {turn} at a time"));
     }
-    if state.nodes().count() == 1 {
+    if state.node_count() == 1 {
         return (false, "can't move: there is no other node".to_owned());
     }
     // The refusal of the draining node itself does not count.

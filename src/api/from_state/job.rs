@@ -71,17 +71,54 @@ fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
     }
 }
 
+/// The counts of a service whose replicas are all ready, without reading them; none for other jobs.
+fn count_steady(state: &State, id: &JobId, job: &Job) -> Option<ReplicaCounts> {
+    let (totals, desired) = (state.totals_of(id), job.replicas());
+    let is_steady = matches!(job.spec().kind, JobKind::Service { .. })
+        && job.active()
+        && totals.with_warning == 0
+        && totals.count(AllocStatus::Failed) == 0
+        && totals.count(AllocStatus::Complete) == 0
+        && state.is_steady(id, job);
+    is_steady.then(|| ReplicaCounts {
+        desired,
+        live: desired,
+        running: desired,
+        healthy: desired,
+        up_to_date: desired,
+        trouble: waits_for(state, job),
+        ..ReplicaCounts::default()
+    })
+}
+
 fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     if job.spec().kind == JobKind::Workflow {
         return count_runs(state, id);
+    }
+    if let Some(counts) = count_steady(state, id, job) {
+        return counts;
     }
     let desired = match job.spec().kind {
         JobKind::System => allocation::target_nodes(state, job).count() as u32,
         _ => job.replicas(),
     };
     let mut counts = ReplicaCounts { desired, ..ReplicaCounts::default() };
-    let mut has_scrape_error = false;
-    for alloc in state.allocs_of(id) {
+    let has_error = |alloc: &Allocation| {
+        alloc.health == Health::Unhealthy || alloc.tasks.values().any(|task| !task.error.is_empty())
+    };
+    let (mut has_scrape_error, mut may_fail) = (false, false);
+    let (mut with_error, mut with_message) = (None::<&Allocation>, None::<&Allocation>);
+    for alloc in state.allocs_of(id).map(|alloc| &**alloc) {
+        may_fail = may_fail
+            || (allocation::gave_up(job, alloc) && state.live_in(id, alloc.index).next().is_none())
+            || (alloc.is_active() && !alloc.available() && alloc.failures > 0);
+        if with_error.is_none() && is_restarting(alloc) {
+            if has_error(alloc) {
+                with_error = Some(alloc);
+            } else if with_message.is_none() && !allocation::message(alloc).is_empty() {
+                with_message = Some(alloc);
+            }
+        }
         if !alloc.ended() && (!alloc.is_active() || job.stopped) {
             counts.stopping += 1;
         }
@@ -109,13 +146,13 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     if has_scrape_error {
         counts.scrape_warning = incident::scrape_warning(state, id);
     }
-    let failing: Vec<&Allocation> = failing(state, id, job).collect();
+    let failing: Vec<&Allocation> =
+        if may_fail { failing(state, id, job).collect() } else { Vec::new() };
     counts.failing = failing.len() as u32;
-    let has_error = |alloc: &&Allocation| alloc.tasks.values().any(|task| !task.error.is_empty());
     let worst = failing.first().copied();
     counts.trouble = worst
-        .or_else(|| restarting(state, id).find(|a| has_error(a) || a.health == Health::Unhealthy))
-        .or_else(|| restarting(state, id).find(|a| !allocation::message(a).is_empty()))
+        .or(with_error)
+        .or(with_message)
         .map(|alloc| format!("{}.{}: {}", id.name, alloc.index, trouble(alloc)))
         .or_else(|| if job.active() { waits_for(state, job) } else { None });
     counts
@@ -329,6 +366,14 @@ fn exposed(state: &State, job: &Job) -> Vec<ExposedPort> {
 
 /// Unplaced replicas that could be placed now, by number.
 pub(crate) fn missing(state: &State, id: &JobId, job: &Job) -> Vec<u32> {
+    if matches!(job.spec().kind, JobKind::Service { .. }) {
+        if !job.active() || state.is_steady(id, job) {
+            return Vec::new();
+        }
+        if state.allocs_of(id).next().is_none() {
+            return (0..job.replicas()).collect();
+        }
+    }
     let mut live: Vec<u32> = state.live_of(id).map(|alloc| alloc.index).collect();
     live.dedup();
     // The usual case, decided without listing all replicas.
@@ -345,10 +390,11 @@ fn missing_of(state: &State, id: &JobId, job: &Job, entries: &[AllocationEntry])
 
 /// Replicas that are not ready and have not been rescheduled yet.
 fn restarting<'s>(state: &'s State, id: &JobId) -> impl Iterator<Item = &'s Allocation> + use<'s> {
-    state
-        .allocs_of(id)
-        .map(|alloc| &**alloc)
-        .filter(|alloc| alloc.is_active() && !alloc.available() && alloc.failures == 0)
+    state.allocs_of(id).map(|alloc| &**alloc).filter(|alloc| is_restarting(alloc))
+}
+
+fn is_restarting(alloc: &Allocation) -> bool {
+    alloc.is_active() && !alloc.available() && alloc.failures == 0
 }
 
 /// The last allocations of a failed batch job.
@@ -466,7 +512,7 @@ fn format_replicas(count: u32) -> String {
 }
 
 fn of_explanation(state: &State, explanation: &PlacementExplanation, replicas: u32) -> Unplaced {
-    let nodes = state.nodes().count() as u32;
+    let nodes = state.node_count() as u32;
     let refusals = &explanation.refusals;
     let never_fits = explanation.never && nodes > 0;
     let what = format_replicas(replicas);
@@ -555,15 +601,16 @@ fn above_quota(state: &State, spec: &JobSpec) -> Option<String> {
 }
 
 fn never_fits(state: &State, spec: &JobSpec) -> Option<String> {
-    let explanation = explain(state, spec);
     if state.nodes().next().is_none() {
         let text = "the cluster has no nodes yet; the job stays pending until one registers";
         return Some(text.to_owned());
     }
-    if !explanation.never {
+    // Usually the first node decides it, whereas an explanation reads all.
+    let fits = state.nodes().any(|node| refusal_when_empty(state, spec, node).is_none());
+    if fits || !explain(state, spec).never {
         return None;
     }
-    let nodes = state.nodes().count();
+    let nodes = state.node_count();
     let mut said: Vec<String> = state
         .nodes()
         .filter_map(|node| {

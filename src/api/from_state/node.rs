@@ -30,7 +30,7 @@ pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
         attributes: node.attributes.clone(),
         resources: node.resources.into(),
         allocated: state.node_use(&node.name).resources.into(),
-        allocations: state.allocs_on(&node.name).filter(|alloc| !alloc.ended()).count() as u32,
+        allocations: state.node_use(&node.name).allocations,
         runtimes: node.runtimes.iter().cloned().collect(),
         version: node.version.clone(),
         registered_at: node.registered_at.into(),

@@ -104,6 +104,25 @@ fn one(file: &str, format: Format) -> JobSpec {
 const WEB: &str = "job: web\nreplicas: 2\nimage: nginx:1\nports: { http: 80 }\n";
 
 #[test]
+fn a_row_follows_a_ready_service_into_trouble() {
+    let mut cluster = Cluster::new(2);
+    let web = cluster.submit(WEB);
+    let seen = |cluster: &Cluster| {
+        let known = cluster.state.job(&web).unwrap();
+        let row = job::row(&cluster.state, cluster.now, &web, known);
+        (job::missing(&cluster.state, &web, known), row.healthy, row.failing, row.message)
+    };
+    assert_eq!(seen(&cluster).0, [0, 1]);
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
+    assert_eq!(seen(&cluster), (Vec::new(), 2, 0, String::new()));
+    cluster.report(AllocStatus::Running, Health::Unhealthy, "slow");
+    assert_eq!(seen(&cluster), (Vec::new(), 0, 0, "web.0: slow".to_owned()));
+    cluster.report(AllocStatus::Failed, Health::Unknown, "broken");
+    assert_eq!(seen(&cluster).2, 2);
+}
+
+#[test]
 fn a_service_goes_from_pending_to_running_to_stopped() {
     let mut cluster = Cluster::new(2);
     let web = cluster.submit(WEB);

@@ -39,7 +39,7 @@ pub(super) fn why_waiting(state: &State, now: Timestamp, job: &Job) -> String {
 
 /// Why no node can take another replica: `no node has 6Gi of memory free; the most is 2Gi, on n1`.
 pub(super) fn no_node_reason(state: &State, spec: &JobSpec) -> String {
-    let nodes = state.nodes().count();
+    let nodes = state.node_count();
     if nodes == 0 {
         return "the cluster has no nodes yet; start an agent on each host".to_owned();
     }
@@ -75,7 +75,10 @@ pub(super) fn no_node_reason(state: &State, spec: &JobSpec) -> String {
 pub(super) fn port_owner(state: &State, refusals: &NodeRefusals) -> String {
     let owner = refusals.counts().into_iter().find_map(|(refusal, _)| {
         let NodeRefusal::PortTaken { port } = refusal else { return None };
-        let mut allocs = state.nodes().flat_map(|node| state.allocs_on(&node.name));
+        let nodes = state.nodes().filter(|node| {
+            state.node_use(&node.name).ports.iter().any(|(taken, _)| *taken == *port)
+        });
+        let mut allocs = nodes.flat_map(|node| state.allocs_on(&node.name));
         let has_port = |ports: &[(u16, _)]| ports.iter().any(|(taken, _)| *taken == *port);
         let alloc = allocs.find(|alloc| !alloc.ended() && has_port(&alloc.reserved_ports))?;
         Some(format!("; job {} has port {port} on {}", alloc.job, alloc.node))

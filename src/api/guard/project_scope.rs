@@ -62,7 +62,7 @@ impl ProjectScope {
             Ok(name)
                 if name != ProjectName::default()
                     && state.projects().get(&name).is_none()
-                    && !state.jobs().any(|(id, _)| id.project == name) =>
+                    && state.jobs_of(&name).next().is_none() =>
             {
                 Err(Problem::not_found("project", name))
             }

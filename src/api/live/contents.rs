@@ -1,6 +1,6 @@
 //! The contents of each view, computed from the state and the latest measurements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -168,6 +168,20 @@ impl ViewInputs {
         each.map(|used| (used.alloc, rounded(used.cpu, used.memory))).collect()
     }
 
+    /// The same, only for some allocations, by the ID that users see.
+    fn used_of<'s>(
+        &self,
+        allocs: impl Iterator<Item = &'s Arc<Allocation>>,
+    ) -> BTreeMap<String, Used> {
+        let (ids, nodes): (BTreeSet<u64>, BTreeSet<&NodeName>) =
+            allocs.map(|alloc| (alloc.id.0, &alloc.node)).unzip();
+        let measured =
+            nodes.into_iter().filter_map(|node| self.usage.nodes.get(node)?.stats.as_ref());
+        let each =
+            measured.flat_map(|stats| &stats.allocs).filter(|used| ids.contains(&used.alloc));
+        each.map(|used| (AllocId(used.alloc).to_string(), rounded(used.cpu, used.memory))).collect()
+    }
+
     pub(super) fn used_by(&self, node: &NodeName) -> Option<Used> {
         let stats = self.usage.nodes.get(node)?.stats.as_ref()?;
         let used = node::measured_usage(stats);
@@ -258,14 +272,14 @@ fn jobs(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> J
 
 /// What the replicas of each project use.
 fn by_project(state: &State, sources: &ViewInputs) -> BTreeMap<String, Used> {
-    let mut used: BTreeMap<String, Used> = BTreeMap::new();
+    let mut used: BTreeMap<&ProjectName, Used> = BTreeMap::new();
     for (id, one) in sources.used() {
         if let Some(alloc) = state.alloc(AllocId(id)) {
-            let sum = used.entry(alloc.job.project.to_string()).or_default();
+            let sum = used.entry(&alloc.job.project).or_default();
             *sum = rounded(sum.cpu + one.cpu, sum.memory + one.memory);
         }
     }
-    used
+    used.into_iter().map(|(name, sum)| (name.to_string(), sum)).collect()
 }
 
 fn projects(state: &State, key: &ViewKey, sources: &ViewInputs) -> ProjectsView {
@@ -282,18 +296,13 @@ fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &ViewInputs) -> Opt
     let known = view.state.job(id)?;
     let mut status = job::status(&view.state, now, id, known);
     let next_steps = next_steps(&status, &id.to_string());
-    let used = sources.used();
     let replicas = std::mem::take(&mut status.allocations).into_iter().map(|row| {
         let key = row.id.clone().unwrap_or_else(|| format!("unplaced.{}", row.index));
         (key, row)
     });
-    let of_job = view
-        .state
-        .live_of(id)
-        .filter_map(|alloc| Some((alloc.id.to_string(), *used.get(&alloc.id.0)?)));
     Some(JobView {
         replicas: replicas.collect(),
-        used: of_job.collect(),
+        used: sources.used_of(view.state.live_of(id)),
         endpoints: endpoint::list(&view.state, view.applied_index, id, known, None).endpoints,
         next_steps,
         status,
@@ -318,13 +327,13 @@ fn one_node(
 ) -> Option<NodeView> {
     let known = state.node(name)?;
     let mut status = node::status(state, known, &sources.usage, now);
-    let used = sources.used();
     let placed = std::mem::take(&mut status.placed).into_iter();
     let replicas = placed.filter_map(|row| Some((row.id.clone()?, row)));
-    let on_node = state
-        .allocs_on(name)
-        .filter_map(|alloc| Some((alloc.id.to_string(), *used.get(&alloc.id.0)?)));
-    Some(NodeView { replicas: replicas.collect(), used: on_node.collect(), status })
+    Some(NodeView {
+        replicas: replicas.collect(),
+        used: sources.used_of(state.allocs_on(name)),
+        status,
+    })
 }
 
 fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> MapView {

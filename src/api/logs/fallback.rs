@@ -139,7 +139,8 @@ pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
         }
     }
     // IDs are given in order.
-    let existed = state.allocs().last().is_some_and(|last| id <= last.id);
+    let mut newest = state.totals().filter_map(|(job, _)| state.newest_of(job).next());
+    let existed = newest.any(|last| id <= last.id);
     if description.is_empty() {
         existed.then(|| format!("allocation {id} was deleted; its output is gone"))
     } else {
