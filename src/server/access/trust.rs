@@ -122,7 +122,8 @@ impl TrustManager {
             };
             let view = event_views.borrow_and_update().clone();
             let events = view.state.events_after(seen);
-            let concerned = events.is_ok_and(|events| {
+            // Expired events may have revoked a member.
+            let concerned = events.map_or(true, |events| {
                 let access =
                     |event: &Event| matches!(event, Event::AccessChanged { .. } | Event::Restored);
                 events.iter().any(|record| access(&record.event))
