@@ -121,9 +121,7 @@ impl MetricsStore {
             let (store, clock) = (store.clone(), consensus.env().clock.clone());
             let time = consensus.state_time();
             let kept = tokio::task::spawn_blocking(move || {
-                for batch in state_series::sample(&state, at, time)
-                    .into_iter()
-                    .chain(alert_series(&state, at))
+                for batch in state_series::sample(&state, at, time).chain(alert_series(&state, at))
                 {
                     let now = i64::try_from(clock.now().0).unwrap_or_default();
                     let packed = batch.pack().map_err(|error| error.to_string());

@@ -186,7 +186,7 @@ impl AnomalyMonitor {
         let oldest = services.map(|(_, job)| millis(job.created_at)).fold(self.now, i64::min);
         self.learned_until = self.learned_until.max(oldest.max(self.now - PAST) / STEP * STEP);
         self.is_behind().then(|| {
-            let samples = state.allocs().count().max(1) as i64 * (STEP / GRID_MS);
+            let samples = state.alloc_count().max(1) as i64 * (STEP / GRID_MS);
             let steps = (2 * self.slice_steps).min(SLICE_SAMPLES / samples).clamp(1, SLICE_STEPS);
             (self.learned_until + STEP, steps.min((self.now - self.learned_until) / STEP))
         })
@@ -222,7 +222,9 @@ impl AnomalyMonitor {
         let (now, tolerance) = (self.now, tolerance(signal));
         let sibling = |labels: &Labels| {
             let (id, job) = service(state, labels)?;
-            let alloc = state.replica(&id, labels.get(REPLICA).parse().ok()?)?;
+            let alloc = state
+                .live_in(&id, labels.get(REPLICA).parse().ok()?)
+                .max_by_key(|alloc| alloc.id)?;
             let counts = alloc.available()
                 && job.runs_current(alloc.version)
                 && !is_settling(state, job, signal, now - SETTLE_TIME);

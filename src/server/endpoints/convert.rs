@@ -43,6 +43,12 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
     true
 }
 
+/// The size of a service in a message.
+pub(super) fn approximate_bytes(service: &v1::Service) -> usize {
+    let replicas = 1 + service.replicas.len() + service.not_ready.len();
+    replicas * REPLICA_BYTES + service.exposed.len() + service.restricted.len()
+}
+
 /// All services, in messages of limited size.
 pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
     let mut messages = vec![v1::Services::default()];
@@ -56,8 +62,7 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
             messages.push(v1::Services::default());
             bytes = 0;
         }
-        bytes += (1 + service.replicas.len() + service.not_ready.len()) * REPLICA_BYTES;
-        bytes += service.exposed.len() + service.restricted.len();
+        bytes += approximate_bytes(&service);
         if let Some(last) = messages.last_mut() {
             last.services.push(service);
         }

@@ -11,16 +11,28 @@ use std::time::Duration;
 use futures::Stream;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::convert::{add_affected, all_services, service};
+use super::convert::{add_affected, all_services, approximate_bytes, service};
 use crate::consensus::{Consensus, Leadership, View};
-use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS, SERVICES_QUEUE_MAX};
+use crate::env::Offload;
+use crate::limits::{
+    ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS, RPC_MESSAGE_BYTES_MAX, SERVICES_QUEUE_MAX,
+};
 use crate::model::name::JobId;
 use crate::rpc::v1;
 use crate::rpc::v1::endpoints_server::EndpointsServer;
 use crate::state::State;
+use crate::state::totals::JobCheckpoint;
+
+/// The pause after converting changes, as a multiple of the time that took.
+const PAUSE_FACTOR: u32 = 4;
+/// Up to this number of allocations, converting needs no thread.
+const INLINE_ALLOCATIONS: usize = 1000;
+/// The longest pause after converting: proxies must soon know of replicas that stop.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 type ServicesUpdate = Arc<v1::Services>;
 /// All services at the position of an event.
@@ -68,6 +80,7 @@ impl EndpointService {
         let leaderless_timeout = Duration::from_millis(ENDPOINTS_LEADERLESS_MS);
         let mut leadership = self.consensus.leadership();
         let mut cut_off = std::pin::pin!(self.consensus.wait_leader_lost(leaderless_timeout));
+        let (mut checkpoint, mut not_before) = (None::<JobCheckpoint>, Instant::now());
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => break,
@@ -79,11 +92,19 @@ impl EndpointService {
                     }
                 }
             }
-            tokio::time::sleep(Duration::from_millis(ENDPOINTS_GATHER_MS)).await;
+            let gathered = Instant::now() + Duration::from_millis(ENDPOINTS_GATHER_MS);
+            tokio::time::sleep_until(gathered.max(not_before)).await;
             let state = views.borrow_and_update().state.clone();
             let leader = leader(&leadership.borrow_and_update());
-            let messages = self.with_servers(changes(&state, position, &leader));
-            position = state.last_event();
+            let since = std::mem::replace(&mut position, state.last_event());
+            let earlier = checkpoint.replace(state.job_checkpoint());
+            let is_small = state.alloc_count() <= INLINE_ALLOCATIONS;
+            let offload = if is_small { Offload::Inline } else { self.consensus.env().offload };
+            let begin = Instant::now();
+            let work = offload.run(move || changes(&state, since, earlier.as_ref(), &leader));
+            let Ok(messages) = work.await else { break };
+            not_before = Instant::now() + (begin.elapsed() * PAUSE_FACTOR).min(LONGEST_PAUSE);
+            let messages = self.with_servers(messages);
             let gone = messages.into_iter().any(|message| sender.send(message.into()).is_err());
             let mut running = self.updates.lock().unwrap_or_else(PoisonError::into_inner);
             if gone || sender.receiver_count() == 0 {
@@ -112,7 +133,7 @@ impl EndpointService {
         let leader = leader(&leadership);
         let known = from.cluster_id == state.cluster_id() && from.position > 0;
         if known && from.position <= state.last_event() {
-            let messages = self.with_servers(changes(&state, from.position, &leader));
+            let messages = self.with_servers(changes(&state, from.position, None, &leader));
             return Some((messages.into_iter().map(Into::into).collect(), state.last_event()));
         }
         // Of the leader that means that an older snapshot was restored.
@@ -125,7 +146,7 @@ impl EndpointService {
             && *position <= state.last_event()
         {
             let mut messages = messages.clone();
-            let rest = self.with_servers(changes(&state, *position, &leader));
+            let rest = self.with_servers(changes(&state, *position, None, &leader));
             messages.extend(rest.into_iter().map(Into::into));
             return Some((messages, state.last_event()));
         }
@@ -141,21 +162,41 @@ fn leader(leadership: &Leadership) -> String {
     host.map(|(host, _)| host.trim_matches(['[', ']']).to_owned()).unwrap_or_default()
 }
 
-/// The services that have changed since an event; all if some events are no longer kept.
-fn changes(state: &State, since: u64, leader: &str) -> Vec<v1::Services> {
-    let mut jobs: BTreeSet<JobId> = BTreeSet::new();
-    let events = state.events_after(since);
-    let all = events.as_ref().map_or(true, |events| {
-        events.iter().any(|record| !add_affected(state, &record.event, &mut jobs))
-    });
-    if all {
-        return all_services(state, leader);
-    }
+/// The jobs whose services may have changed since an event, at which `checkpoint` was taken; none
+/// if all may have.
+fn changed_jobs(
+    state: &State,
+    since: u64,
+    checkpoint: Option<&JobCheckpoint>,
+) -> Option<BTreeSet<JobId>> {
+    let Ok(events) = state.events_after(since) else {
+        return state.jobs_changed_since(checkpoint?);
+    };
+    let mut jobs = BTreeSet::new();
+    events.iter().all(|record| add_affected(state, &record.event, &mut jobs)).then_some(jobs)
+}
+
+/// The services that have changed since an event; all if that is unknown, or too much for a message.
+fn changes(
+    state: &State,
+    since: u64,
+    checkpoint: Option<&JobCheckpoint>,
+    leader: &str,
+) -> Vec<v1::Services> {
+    let mut bytes = 0;
+    let convert = |id: &JobId| {
+        let service = service(state, id);
+        bytes += approximate_bytes(&service);
+        (bytes <= RPC_MESSAGE_BYTES_MAX / 2).then_some(service)
+    };
+    let services: Option<Vec<_>> =
+        changed_jobs(state, since, checkpoint).and_then(|jobs| jobs.iter().map(convert).collect());
+    let Some(services) = services else { return all_services(state, leader) };
     vec![v1::Services {
         saved_format: 0,
         all: false,
         more: false,
-        services: jobs.iter().map(|id| service(state, id)).collect(),
+        services,
         position: state.last_event(),
         cluster_id: state.cluster_id(),
         leader: leader.to_owned(),

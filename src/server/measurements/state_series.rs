@@ -7,6 +7,7 @@ use super::{budget_series, topic_series};
 use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
+use crate::model::resources::Resources;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::desired_replicas;
@@ -28,9 +29,8 @@ const RECENT_RUNS: usize = 20;
 const TIMED_STEPS: usize = 50;
 
 /// All series at the point `at` of the grid, which is the cluster time `now`.
-pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
-    let mut batches = info_series(state, at);
-    batches.extend(job_series(state, at, now));
+pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> impl Iterator<Item = SampleBatch> {
+    let mut batches = job_series(state, at, now);
     let mut groups = state
         .jobs()
         .filter_map(|(id, job)| progress_series(state, id, job))
@@ -41,7 +41,7 @@ pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch>
         let groups = groups.by_ref().take(JOBS_PER_BATCH).collect();
         batches.push(SampleBatch { at, groups, ..SampleBatch::default() });
     }
-    batches
+    info_series(state, at).chain(batches)
 }
 
 /// The replicas or runs of a job that is not stopped.
@@ -53,6 +53,9 @@ fn progress_series(state: &State, id: &JobId, job: &Job) -> Option<SampleGroup> 
         SampleGroup::new([(PROJECT, id.project.to_string()), (JOB, id.name.to_string())]);
     if job.spec().kind == JobKind::Workflow {
         add_runs(&mut group, state, id);
+    } else if state.is_steady(id, job) {
+        group.add(JOB_DESIRED, f64::from(desired_replicas(state, job)));
+        group.add(JOB_READY, f64::from(state.totals_of(id).available));
     } else {
         let ready = state.live_of(id).filter(|alloc| alloc.available());
         let mut ready: Vec<u32> = ready.map(|alloc| alloc.index).collect();
@@ -99,8 +102,8 @@ fn add_runs(group: &mut SampleGroup, state: &State, id: &JobId) {
     }
 }
 
-/// The nodes and allocations of the state, as info series with the value 1.
-fn info_series(state: &State, at: i64) -> Vec<SampleBatch> {
+/// The nodes and allocations of the state, as info series with the value 1; one batch at a time.
+fn info_series(state: &State, at: i64) -> impl Iterator<Item = SampleBatch> {
     let node = |node: &Arc<crate::model::node::Node>| {
         let labels = [(INSTANCE, node.name.to_string()), ("state", node.state.as_str().to_owned())];
         let mut group = SampleGroup::new(labels);
@@ -111,13 +114,14 @@ fn info_series(state: &State, at: i64) -> Vec<SampleBatch> {
         SampleBatch { at, groups: state.nodes().map(node).collect(), ..SampleBatch::default() };
     // Also what has ended since the last time, so that nothing is left out that lived shorter.
     let before = state.stamp().at - Millis(2 * GRID_MS.unsigned_abs());
-    let is_new = |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
-    let live: Vec<_> = state.allocs().filter(is_new).collect();
-    let allocations = live.chunks(ALLOCATIONS_PER_BATCH).map(|allocs| {
-        let groups = allocs.iter().map(|alloc| allocation(alloc)).collect();
-        SampleBatch { at, groups, ..SampleBatch::default() }
+    let is_new = move |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
+    let mut live = state.allocs().filter(is_new);
+    let allocations = std::iter::from_fn(move || {
+        let allocs = live.by_ref().take(ALLOCATIONS_PER_BATCH);
+        let groups: Vec<_> = allocs.map(|alloc| allocation(alloc)).collect();
+        (!groups.is_empty()).then(|| SampleBatch { at, groups, ..SampleBatch::default() })
     });
-    std::iter::once(nodes).chain(allocations).collect()
+    std::iter::once(nodes).chain(allocations)
 }
 
 /// The average reservation of each job since the last point of the grid, up to the cluster time
@@ -132,15 +136,28 @@ fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
             .filter(|(_, job)| job.ongoing_incident(now).is_some())
             .map(|(id, _)| (id, [0.0; 3])),
     );
-    for alloc in state.allocs() {
-        let end = if alloc.ended() { alloc.changed_at } else { now };
-        let part = end.since(alloc.created_at.max(from)).0 as f64 / GRID_MS as f64;
-        if part > 0.0 {
-            let (sum, one) = (jobs.entry(&alloc.job).or_default(), alloc.reserved);
+    for (id, totals) in state.totals() {
+        let mut sums: Option<[f64; 3]> = None;
+        let mut add = |one: Resources, time: Millis| {
+            let (sum, part) = (sums.get_or_insert_default(), time.0 as f64 / GRID_MS as f64);
             sum[0] += part * one.cpu_milli as f64 / 1000.0;
             sum[1] += part * one.memory as f64;
-            sum[2] += part * one.gpu_amount();
+            sum[2] += part * one.gpu_total_milli() as f64 / 1000.0;
+        };
+        let is_unchanged = state.ended_count(id) == 0
+            && state.newest_of(id).next().is_some_and(|newest| newest.created_at <= from);
+        if is_unchanged {
+            add(totals.reserved, now.since(from));
+        } else {
+            for alloc in state.allocs_of(id) {
+                let end = if alloc.ended() { alloc.changed_at } else { now };
+                let time = end.since(alloc.created_at.max(from));
+                if time.0 > 0 {
+                    add(alloc.reserved, time);
+                }
+            }
         }
+        jobs.extend(sums.map(|sums| (id, sums)));
     }
     let group = |(id, sums): &(&JobId, [f64; 3])| {
         let mut group =

@@ -1,17 +1,18 @@
 //! The leader's controller that turns events into spans, each when it ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::allocations::{self, ImagePull};
 use super::{TraceSpan, Tracer};
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::model::allocation::{AllocStatus, Health};
+use crate::model::allocation::{AllocStatus, Allocation, Health};
 use crate::model::deployment::Deployment;
-use crate::model::name::AllocId;
+use crate::model::name::{AllocId, JobId};
 use crate::model::run::RunId;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::runs::Run;
+use crate::state::totals::JobCheckpoint;
 use crate::state::{AllocChange, DeploymentChange, Event, EventRecord, RunEvent, State};
 
 /// A new leader sends the spans of this period again: the last one may not have sent them.
@@ -33,10 +34,15 @@ impl Controller for EventSpans {
         let mut views = self.consensus.event_views();
         let mut since = self.consensus.state_time() - RESEND_PERIOD;
         let (mut open, mut index) = (OpenAllocs::new(), 0);
+        let mut checkpoint: Option<JobCheckpoint> = None;
         loop {
+            let earlier = checkpoint.take();
             let state = views.borrow_and_update().state.clone();
             let events = state.events_after(index).or_else(|gone| {
-                open = open_allocs(&state);
+                match earlier.and_then(|earlier| state.jobs_changed_since(&earlier)) {
+                    Some(jobs) => reopen(&state, &jobs, &mut open),
+                    None => open = open_allocs(&state),
+                }
                 state.events_after(gone.oldest)
             })?;
             for record in events {
@@ -44,6 +50,7 @@ impl Controller for EventSpans {
                 tokio::task::coop::consume_budget().await;
             }
             (index, since) = (state.last_event(), Timestamp::default());
+            checkpoint = Some(state.job_checkpoint());
             drop(state);
             if views.changed().await.is_err() {
                 return Ok(());
@@ -55,6 +62,15 @@ impl Controller for EventSpans {
 fn open_allocs(state: &State) -> OpenAllocs {
     let open = state.allocs().filter(|alloc| allocations::span_end(state, alloc).is_none());
     open.map(|alloc| (alloc.id, ImagePull::default())).collect()
+}
+
+/// Catches up without events, if only `jobs` have changed.
+fn reopen(state: &State, jobs: &BTreeSet<JobId>, open: &mut OpenAllocs) {
+    let is_open = |alloc: &Allocation| allocations::span_end(state, alloc).is_none();
+    open.retain(|id, _| state.alloc(*id).is_some_and(|alloc| is_open(alloc)));
+    for alloc in jobs.iter().flat_map(|id| state.live_of(id)).filter(|alloc| is_open(alloc)) {
+        open.entry(alloc.id).or_default();
+    }
 }
 
 impl EventSpans {

@@ -158,7 +158,7 @@ pub(super) fn down(input: &RuleInput) -> Vec<Condition> {
         let is_up =
             |alloc: &Arc<Allocation>| alloc.available() && (!is_failing || is_stable(input, alloc));
         let is_fine = !is_long_running(job)
-            || state.live_of(id).any(is_up)
+            || (state.totals_of(id).available > 0 && state.live_of(id).any(is_up))
             || state.newest_of(id).next().is_some_and(|last| last.status == AllocStatus::Complete)
             || (!is_firing && is_starting(input, id, job))
             || desired_replicas(state, job) == 0;
