@@ -133,7 +133,7 @@ impl MetricsStore {
                     }
                 }
                 store.tick(i64::try_from(clock.now().0).unwrap_or_default());
-                (store.size(), store.overflow())
+                (store.size(), store.overflow().or_else(|| state_series::overflow(&state)))
             });
             if let Ok((size, overflow)) = kept.await {
                 match &overflow {

@@ -102,6 +102,13 @@ impl State {
         self.totals.0.iter().map(|(id, totals)| (id, &**totals))
     }
 
+    /// The jobs that have allocations, by number of replicas, then by age.
+    pub fn smallest_jobs_first(&self) -> Vec<&JobId> {
+        let mut ids: Vec<&JobId> = self.totals.0.keys().collect();
+        ids.sort_by_cached_key(|id| self.job(id).map(|job| (job.replicas(), job.created_at)));
+        ids
+    }
+
     /// A checkpoint for [`Self::jobs_changed_since`]; takes constant time.
     pub fn job_checkpoint(&self) -> JobCheckpoint {
         JobCheckpoint {

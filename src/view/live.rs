@@ -237,6 +237,9 @@ pub struct MapView {
     pub nodes: BTreeMap<String, MapHost>,
     /// The replicas, by `PROJECT/JOB` and allocation.
     pub jobs: BTreeMap<String, BTreeMap<String, MapDot>>,
+    /// Whether replicas of the largest jobs are left out, because there are too many.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
     /// The jobs with an ongoing incident, as `PROJECT/JOB`.
     pub unstable: Vec<String>,
     /// Open connections between jobs.

@@ -15,6 +15,7 @@ use crate::api::from_state::{allocation, deployment, endpoint, job, node, projec
 use crate::api::guard::{Caller, ProjectScope};
 use crate::api::{measurements, servers, zk};
 use crate::consensus::View;
+use crate::limits::MAP_REPLICAS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Desired};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
@@ -354,10 +355,11 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> Ma
             && matches!(alloc.desired, Desired::Run)
             && state.replica(&alloc.job, alloc.index).is_some_and(|newest| newest.id == alloc.id)
     };
-    let shown =
-        |alloc: &&Arc<Allocation>| key.shows(&alloc.job) && (!alloc.ended() || has_failed(alloc));
+    let shown = |alloc: &&Arc<Allocation>| !alloc.ended() || has_failed(alloc);
     let mut jobs: BTreeMap<String, BTreeMap<String, MapDot>> = BTreeMap::new();
-    for alloc in state.allocs().filter(shown) {
+    let ids = state.smallest_jobs_first().into_iter().filter(|id| key.shows(id));
+    let mut allocs = ids.flat_map(|id| state.allocs_of(id)).filter(shown);
+    for alloc in allocs.by_ref().take(MAP_REPLICAS_MAX) {
         let dot = MapDot {
             index: alloc.index,
             node: alloc.node.to_string(),
@@ -372,5 +374,11 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> Ma
     let unstable =
         state.jobs().filter(|(id, job)| key.shows(id) && job.ongoing_incident(now).is_some());
     let unstable = unstable.map(|(id, _)| format!("{}/{}", id.project, id.name)).collect();
-    MapView { nodes: nodes.collect(), jobs, unstable, connections: sources.connections.clone() }
+    MapView {
+        nodes: nodes.collect(),
+        jobs,
+        truncated: allocs.next().is_some(),
+        unstable,
+        connections: sources.connections.clone(),
+    }
 }

@@ -321,6 +321,10 @@ pub const PROXY_CALLERS_TRACKED: usize = 32;
 pub const SERIES_MESSAGE_BYTES: usize = 1 << 20;
 /// Series of one hour that a server keeps.
 pub const SERIES_OPEN_MAX: usize = 2_000_000;
+/// Allocations that `orch_allocation_info` records at one moment; those of small jobs come first.
+pub const SERIES_ALLOCATIONS_MAX: usize = 100_000;
+/// Replicas on the console's live map; those of small jobs come first.
+pub const MAP_REPLICAS_MAX: usize = 50_000;
 /// Detailed series of hosts and tasks that a server keeps of one hour, beside the others.
 pub const SERIES_DETAILS_MAX: usize = 2_000_000;
 /// Bytes of columns in one chunk of a file. Internal.

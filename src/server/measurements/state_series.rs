@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{budget_series, topic_series};
+use crate::limits::SERIES_ALLOCATIONS_MAX;
 use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
@@ -42,6 +43,17 @@ pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> impl Iterator<It
         batches.push(SampleBatch { at, groups, ..SampleBatch::default() });
     }
     info_series(state, at).chain(batches)
+}
+
+/// A warning if there are more allocations than are recorded.
+pub(super) fn overflow(state: &State) -> Option<String> {
+    let live: usize = state.totals().map(|(id, _)| state.live_count(id)).sum();
+    (live > SERIES_ALLOCATIONS_MAX).then(|| {
+        format!(
+            "{ALLOCATION} records {SERIES_ALLOCATIONS_MAX} of {live} allocations; past maps and \
+             usage omit replicas of the largest jobs"
+        )
+    })
 }
 
 /// The replicas or runs of a job that is not stopped.
@@ -115,7 +127,8 @@ fn info_series(state: &State, at: i64) -> impl Iterator<Item = SampleBatch> {
     // Also what has ended since the last time, so that nothing is left out that lived shorter.
     let before = state.stamp().at - Millis(2 * GRID_MS.unsigned_abs());
     let is_new = move |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
-    let mut live = state.allocs().filter(is_new);
+    let all = state.smallest_jobs_first().into_iter().flat_map(move |id| state.allocs_of(id));
+    let mut live = all.filter(is_new).take(SERIES_ALLOCATIONS_MAX);
     let allocations = std::iter::from_fn(move || {
         let allocs = live.by_ref().take(ALLOCATIONS_PER_BATCH);
         let groups: Vec<_> = allocs.map(|alloc| allocation(alloc)).collect();
@@ -142,7 +155,7 @@ fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
             let (sum, part) = (sums.get_or_insert_default(), time.0 as f64 / GRID_MS as f64);
             sum[0] += part * one.cpu_milli as f64 / 1000.0;
             sum[1] += part * one.memory as f64;
-            sum[2] += part * one.gpu_total_milli() as f64 / 1000.0;
+            sum[2] += part * one.gpu_amount();
         };
         let is_unchanged = state.ended_count(id) == 0
             && state.newest_of(id).next().is_some_and(|newest| newest.created_at <= from);

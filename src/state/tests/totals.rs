@@ -18,6 +18,17 @@ fn a_checkpoint_finds_only_the_jobs_that_changed() {
     assert_eq!(state.jobs_changed_since(&checkpoint), None);
 }
 
+#[test]
+fn small_jobs_come_first_and_then_old_ones() {
+    let mut state = State::default();
+    run(&mut state, [register("n0")]);
+    for (name, replicas) in [("a", 2), ("c", 1), ("b", 1)] {
+        let submit = Command::SubmitJob { spec: service(name, replicas), if_version: None };
+        run(&mut state, [submit, place(name, 1, 0, "n0")]);
+    }
+    assert_eq!(state.smallest_jobs_first(), [&id("c"), &id("b"), &id("a")]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -134,6 +134,9 @@
     <span class="quiet">{time.span.live ? 'now' : clock(time.span.to, now.ms)}</span>
   </div>
   {#if problem}<p class="quiet" role="alert">{problem}</p>{/if}
+  {#if !past && view.data?.truncated}
+    <p class="quiet">Too many replicas: those of the largest jobs are left out.</p>
+  {/if}
   {#if asTable}
     <Table
       label="Connections"
