@@ -1,6 +1,7 @@
 //! Errors of benchmarks: with a running cluster or a Docker engine, and with a server in this process.
 
 use crate::consensus::{OpenError, StartError};
+use crate::model::name::NameError;
 
 /// Why a benchmark failed.
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +23,12 @@ pub enum BenchError {
     /// A requirement of the benchmark is missing.
     #[error("{0}")]
     Missing(String),
+    /// A case of `orch bench schedule` could not run, or failed its check.
+    #[error("{0}")]
+    Schedule(String),
+    /// A generated name is not valid.
+    #[error(transparent)]
+    Name(#[from] NameError),
     /// The user interrupted the benchmark.
     #[error("interrupted; everything that the benchmark had started was removed")]
     Interrupted,

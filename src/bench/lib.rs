@@ -38,6 +38,7 @@ pub mod marathon;
 pub mod migrate;
 pub mod names;
 pub mod nodes;
+pub mod planner_passes;
 pub mod projects;
 pub mod proxy;
 mod runner;

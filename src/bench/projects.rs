@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::schedule::{PassSamples, PlannerPassRow, ScheduleBench, everything, service};
+use super::planner_passes::{PassSamples, PlannerPassRow, ScheduleBench, everything, service};
 use crate::clock::SharedClock;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, NameError, ProjectName};

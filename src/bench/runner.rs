@@ -56,10 +56,7 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
                 ]
             })
         }
-        BenchVerb::Schedule { nodes, allocations, runs } => {
-            let options = schedule::Options { nodes, allocations, runs };
-            passes(schedule::run(options, &context.clock), context)
-        }
+        BenchVerb::Schedule(args) => schedule::run(&args, context),
         BenchVerb::Autoscale { dir } => crate::autoscale::run(dir.as_deref(), context),
         BenchVerb::Forecast { dir } => crate::forecast::run(&dir, context),
         BenchVerb::Projects { projects, replicas, runs } => {

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::config::{BenchContext, BenchFailure, BenchOutput};
 use crate::figures::FigureRow;
-use crate::{Spread, limits, schedule, services, workflow, zk};
+use crate::{Spread, limits, planner_passes, services, workflow, zk};
 
 pub(crate) type Outcome = Result<BenchOutput, BenchFailure>;
 
@@ -61,7 +61,7 @@ pub(crate) fn of_workflow(report: &workflow::WorkflowReport, context: &BenchCont
 }
 
 pub(crate) fn passes(
-    rows: Result<Vec<schedule::PlannerPassRow>, impl ToString>,
+    rows: Result<Vec<planner_passes::PlannerPassRow>, impl ToString>,
     context: &BenchContext<'_>,
 ) -> Outcome {
     let rows = rows.map_err(failed)?;

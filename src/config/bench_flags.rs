@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::ScheduleBenchArgs;
 use crate::model::time::Millis;
 use crate::zookeeper::client::Ensemble;
 
@@ -61,17 +62,7 @@ pub enum BenchVerb {
         api: bool,
     },
     /// Measure the scheduler with simulated nodes; works without a server
-    Schedule {
-        /// Number of nodes
-        #[arg(long, default_value_t = 1000)]
-        nodes: u32,
-        /// Number of replicas to place
-        #[arg(long, default_value_t = 10_000)]
-        allocations: u32,
-        /// Number of runs
-        #[arg(long, default_value_t = 5)]
-        runs: u32,
-    },
+    Schedule(ScheduleBenchArgs),
     /// Measure the planners with many projects and quotas; works without a server
     Projects {
         /// Number of projects

@@ -10,6 +10,7 @@ use orch_zookeeper as zookeeper;
 
 mod acme_flags;
 mod bench_flags;
+mod bench_schedule_flags;
 mod bench_runner;
 mod error;
 mod expect_flag;
@@ -30,6 +31,7 @@ mod zk_flags;
 pub use self::acme_flags::AcmeFlags;
 pub use self::bench_flags::{BenchArgs, BenchVerb, PartArg, WorkloadArg};
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
+pub use self::bench_schedule_flags::{ScheduleBenchArgs, ScheduleCase};
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
     AgentFlags, ConsensusSettings, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR,

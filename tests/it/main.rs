@@ -13,6 +13,7 @@ mod alert_rules;
 mod api;
 mod architecture;
 mod bad_input;
+mod bench_schedule;
 mod cluster_network;
 mod completion;
 mod compose;

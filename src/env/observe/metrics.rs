@@ -21,6 +21,11 @@ use crate::limits::API_CALLERS_COUNTED_MAX;
 /// Returned if a metric's name is used twice or malformed.
 pub use prometheus::Error;
 
+/// The gauge of allocations by status, which benchmarks read.
+pub const ALLOCATIONS: &str = "orch_allocations";
+/// The gauge of connected agents, which benchmarks read.
+pub const AGENTS_CONNECTED: &str = "orch_agents_connected";
+
 /// The metrics of one process. Clones refer to the same ones.
 #[derive(Debug, Clone)]
 pub struct Metrics(Arc<MetricValues>);
@@ -290,7 +295,7 @@ impl Metrics {
                 gauges
             },
             allocations: gauges(
-                "orch_allocations",
+                ALLOCATIONS,
                 "Allocations by status. All servers export the same value: use max, not sum",
                 &["status"],
             )?,
@@ -299,7 +304,7 @@ impl Metrics {
                 "Nodes by state. All servers export the same value: use max, not sum",
                 &["state"],
             )?,
-            agents_connected: gauge("orch_agents_connected", "Agents connected to this server")?,
+            agents_connected: gauge(AGENTS_CONNECTED, "Agents connected to this server")?,
             agent_start_seconds: histogram(
                 "orch_agent_start_seconds",
                 "Time from assignment to running, as reported by agents",

@@ -1,8 +1,6 @@
-//! `orch bench schedule`: planner speed while an empty fleet is filled and while single jobs change
-//! in a full one. Pure computation on one core: no log, no agents.
+//! Times single passes of the planners with a given scope, for `orch bench projects`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -11,24 +9,12 @@ use super::Spread;
 use crate::clock::SharedClock;
 use crate::model::allocation::{AllocReport, AllocStatus, Health};
 use crate::model::job::{JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec};
-use crate::model::limits::REPLICAS_MAX;
-use crate::model::name::{JobId, NameError};
+use crate::model::name::NameError;
 use crate::model::node::NodeSpec;
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::state::{Command, Reply, Stamp, State};
-
-/// Options of the benchmark.
-#[derive(Debug, Clone, Copy)]
-pub struct Options {
-    /// Number of nodes, in three zones.
-    pub nodes: u32,
-    /// Number of replicas to place, in jobs of 50 that are spread over zones.
-    pub allocations: u32,
-    /// How often to repeat each measurement.
-    pub runs: u32,
-}
 
 /// The result of a measurement.
 #[derive(Debug, Clone, Serialize)]
@@ -43,40 +29,6 @@ pub struct PlannerPassRow {
     pub decide_ms: Spread,
     /// Time to apply the decision to the state, in milliseconds.
     pub apply_ms: Spread,
-}
-
-const REPLICAS: u32 = 50;
-
-/// Runs the benchmark.
-///
-/// # Errors
-/// Never: all generated names are valid.
-pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<PlannerPassRow>, NameError> {
-    let mut fill = PassSamples::new("fill an empty fleet");
-    let mut one = PassSamples::new("scale one job in a full fleet by 1");
-    let mut lost = PassSamples::new("replace the replicas of a lost node");
-    let mut single = PassSamples::new("fill an empty fleet with one job");
-    for _ in 0..options.runs.max(1) {
-        let all = options.allocations.min(REPLICAS_MAX);
-        ScheduleBench::new(options, all, clock.clone())?.measure(&mut single, &everything());
-        let mut bench = ScheduleBench::new(options, REPLICAS, clock.clone())?;
-        bench.measure(&mut fill, &everything());
-        bench.report_running();
-        let job: JobId = "job-0".parse()?;
-        bench.apply(Command::ScaleJob { job: job.clone(), replicas: REPLICAS + 1 });
-        bench.measure(&mut one, &PlanScope { jobs: [job].into(), ..PlanScope::default() });
-        let node = bench.state.nodes().next().cloned();
-        if let Some(node) = node {
-            bench.apply(Command::SetNodeState {
-                node: node.name.clone(),
-                agent_id: node.agent_id,
-                state: crate::model::node::NodeState::Lost,
-                reason: "benchmark".into(),
-            });
-            bench.measure(&mut lost, &everything());
-        }
-    }
-    Ok([fill, one, lost, single].into_iter().map(PlannerPassRow::from).collect())
 }
 
 pub(super) fn everything() -> PlanScope {
@@ -117,16 +69,6 @@ pub(super) struct ScheduleBench {
 }
 
 impl ScheduleBench {
-    /// Creates jobs with this many replicas.
-    fn new(options: Options, replicas: u32, clock: SharedClock) -> Result<Self, NameError> {
-        let mut bench = Self::with_nodes(options.nodes, clock)?;
-        for i in 0..options.allocations.div_ceil(replicas) {
-            let spec = Arc::new(service(&format!("job-{i}"), replicas)?);
-            bench.apply(Command::SubmitJob { spec, if_version: None });
-        }
-        Ok(bench)
-    }
-
     pub(super) fn with_nodes(nodes: u32, clock: SharedClock) -> Result<Self, NameError> {
         let mut bench = Self { state: State::default(), now: clock.now() };
         for i in 0..nodes {
@@ -140,7 +82,7 @@ impl ScheduleBench {
                     cpu_milli: 64_000,
                     memory: 256 << 30,
                     disk: 1 << 40,
-                    gpu: 0,
+                    ..Resources::default()
                 },
                 runtimes: ["process".to_owned()].into(),
                 volume_roots: Vec::new(),
@@ -234,20 +176,4 @@ pub(super) fn service(name: &str, replicas: u32) -> Result<JobSpec, NameError> {
         },
         ..JobSpec::new(name.parse()?, JobKind::Service { replicas }, vec![task])
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::clock::SystemClock;
-
-    #[test]
-    fn it_places_what_it_says() {
-        let options = Options { nodes: 12, allocations: 100, runs: 1 };
-        let rows = run(options, &SystemClock::shared()).unwrap();
-        assert_eq!(rows[0].placements, 100);
-        assert_eq!(rows[1].placements, 1);
-        assert!(rows[2].placements > 0);
-        assert_eq!(rows[3].placements, 100);
-    }
 }
