@@ -1,6 +1,7 @@
 //! Measurements: pages of tasks, what agents and servers send, and lines with fields.
 
 use orch::agent::measurements;
+use orch::bench::schedule::trace::files;
 use orch::model::log_fields::LogLevel;
 use orch::model::log_match::{FieldCondition, line_matches};
 use orch::series::{SampleBatch, SeriesSet};
@@ -15,6 +16,12 @@ pub fn feed(data: &[u8]) {
     }
     if let Ok(columns) = orch::bench::forecast::parse_columns(&String::from_utf8_lossy(data)) {
         assert!(columns.windows(2).all(|pair| pair[0].1.len() == pair[1].1.len()));
+    }
+    for parse in [files::parse_nodes, files::parse_pods] {
+        match parse(&String::from_utf8_lossy(data)) {
+            Ok(rows) => assert!(rows.iter().any(|row| row.gpu_milli > 0)),
+            Err(error) => assert_eq!(error.lines().count(), 1, "{error}"),
+        }
     }
     match choice % 4 {
         0 => match measurements::parse(&String::from_utf8_lossy(data), 20) {
