@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::files::{TraceRow, parse_nodes, parse_pods};
 use super::harness::MemoryCluster;
 use super::{check, workload};
-use crate::BenchError;
+use crate::error::BenchError;
 use crate::model::gpu::MODEL_ATTRIBUTE;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec};
 use crate::model::name::{JobId, NameError};
@@ -88,7 +88,7 @@ pub fn run(file: &Path, seed: u64, runs: Option<u32>) -> Result<TraceReport, Ben
             let name = format!("pod-{index}");
             let id: JobId = name.parse()?;
             cluster.submit(job(&name, pod)?)?;
-            decide += cluster.schedule()?.decide;
+            decide += cluster.schedule()?.decide.unwrap_or_default();
             if cluster.state.live_of(&id).count() == 0 {
                 cluster.apply(Command::StopJob { job: id, purge: true })?;
             } else {

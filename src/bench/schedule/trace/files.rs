@@ -63,7 +63,8 @@ fn parse(
     models_column: &str,
     gpu_milli: fn(&CsvLine<'_>) -> Result<u64, String>,
 ) -> Result<Vec<TraceRow>, String> {
-    let lines = (1_usize..).zip(text.trim_start_matches('\u{feff}').lines());
+    let line_end = if text.contains('\n') { '\n' } else { '\r' };
+    let lines = (1_usize..).zip(text.trim_start_matches('\u{feff}').split(line_end));
     let mut lines = lines.filter(|(_, line)| cells(line).any(|cell| !cell.is_empty()));
     let (number, header) = lines.next().unwrap_or((1, ""));
     let header: Vec<String> = cells(header).map(str::to_lowercase).collect();
@@ -74,6 +75,9 @@ fn parse(
         let line = CsvLine { header: &header, cells: cells(text).collect() };
         if line.cells.len() != header.len() {
             return Err(format!("expected {} cells, as in the header", header.len()));
+        }
+        if line.cells[0].eq_ignore_ascii_case("total") {
+            return Err("this is a row of totals; remove it".to_owned());
         }
         let models = line.cell(models_column).unwrap_or_default().split('|').map(str::trim);
         let mut models: Vec<String> =
@@ -119,6 +123,7 @@ mod tests {
             ("\n1,1,1,0.5,", "line 3: gpu_milli is \"0.5\""),
             ("1,1,1,0,", "line 2: gpu_milli is 0"),
             ("1,1,9999,1000,", "line 2: num_gpu is"),
+            ("Total,1,1,1,", "line 2: this is a row of totals"),
             ("1,1,1", "line 2: expected 5 cells"),
             ("1,1,0,0,", "no row has a GPU"),
         ] {
