@@ -39,7 +39,7 @@ pub(super) struct Shape {
 
 /// The capacity of a node, and what is free of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Room<'a> {
+pub(super) struct GpuNode<'a> {
     /// The bit of its model.
     pub(super) model: u64,
     pub(super) cpu_milli: u64,
@@ -105,7 +105,7 @@ impl Packing {
     pub(super) fn new<'a>(
         shape: Shape,
         mix: impl IntoIterator<Item = (Shape, u64)>,
-        nodes: impl IntoIterator<Item = Room<'a>>,
+        nodes: impl IntoIterator<Item = GpuNode<'a>>,
     ) -> Self {
         let mut free: BTreeMap<u64, u64> = BTreeMap::new();
         for node in nodes {
@@ -161,39 +161,39 @@ impl Packing {
     }
 
     /// Scores a node on which the replica fits.
-    pub(super) fn choose(&mut self, room: Room<'_>) -> Choice {
-        let host = [room.free_cpu_milli, room.free_memory, room.model, room.cpu_milli, room.memory];
-        let key = (host, room.devices.to_vec());
+    pub(super) fn choose(&mut self, node: GpuNode<'_>) -> Choice {
+        let host = [node.free_cpu_milli, node.free_memory, node.model, node.cpu_milli, node.memory];
+        let key = (host, node.devices.to_vec());
         self.known.get(&key).copied().unwrap_or_else(|| {
-            let choice = self.evaluate(room);
+            let choice = self.evaluate(node);
             self.known.insert(key, choice);
             choice
         })
     }
 
-    fn evaluate(&self, room: Room<'_>) -> Choice {
-        let after = Room {
-            free_cpu_milli: room.free_cpu_milli.saturating_sub(self.shape.cpu_milli),
-            free_memory: room.free_memory.saturating_sub(self.shape.memory),
-            ..room
+    fn evaluate(&self, node: GpuNode<'_>) -> Choice {
+        let after = GpuNode {
+            free_cpu_milli: node.free_cpu_milli.saturating_sub(self.shape.cpu_milli),
+            free_memory: node.free_memory.saturating_sub(self.shape.memory),
+            ..node
         };
         let whole = (self.shape.gpu_milli / u64::from(DEVICE)) as usize;
         let share = (self.shape.gpu_milli % u64::from(DEVICE)) as u16;
-        let mut devices = room.devices.to_vec();
+        let mut devices = node.devices.to_vec();
         let (mut kept, mut device) = (f64::NEG_INFINITY, None);
         if share == 0 {
             for free in devices.iter_mut().filter(|free| **free == DEVICE).take(whole) {
                 *free = 0;
             }
-            kept = self.value(Room { devices: &devices, ..after });
+            kept = self.value(GpuNode { devices: &devices, ..after });
         } else {
-            for (at, free) in room.devices.iter().enumerate() {
-                if *free < share || room.devices[..at].contains(free) {
+            for (at, free) in node.devices.iter().enumerate() {
+                if *free < share || node.devices[..at].contains(free) {
                     continue;
                 }
                 devices[at] -= share;
                 let rest = f64::from(devices[at]) / f64::from(DEVICE);
-                let value = self.value(Room { devices: &devices, ..after }) - DEVICE_FIT * rest;
+                let value = self.value(GpuNode { devices: &devices, ..after }) - DEVICE_FIT * rest;
                 devices[at] += share;
                 if value > kept {
                     (kept, device) = (value, Some(at));
@@ -202,28 +202,28 @@ impl Packing {
         }
         let part = |free: u64, all: u64| free as f64 / all.max(1) as f64;
         let host =
-            part(after.free_cpu_milli, room.cpu_milli) + part(after.free_memory, room.memory);
-        let gpus = part(usable(1, room.devices), u64::from(DEVICE));
-        let cost = self.value(room) - kept + NODE_FIT * gpus + HOST_FIT * host;
+            part(after.free_cpu_milli, node.cpu_milli) + part(after.free_memory, node.memory);
+        let gpus = part(usable(1, node.devices), u64::from(DEVICE));
+        let cost = self.value(node) - kept + NODE_FIT * gpus + HOST_FIT * host;
         Choice { score: 1.0 / (1.0 + cost), device }
     }
 
     /// The devices that the next replica can expect to be usable on a node.
-    fn value(&self, room: Room<'_>) -> f64 {
-        let Some(classes) = self.classes.get(&room.model) else { return 0.0 };
-        let supported = (room.free_cpu_milli as f64 * self.gpu_per_cpu)
-            .min(room.free_memory as f64 * self.gpu_per_memory);
+    fn value(&self, node: GpuNode<'_>) -> f64 {
+        let Some(classes) = self.classes.get(&node.model) else { return 0.0 };
+        let supported = (node.free_cpu_milli as f64 * self.gpu_per_cpu)
+            .min(node.free_memory as f64 * self.gpu_per_memory);
         let (mut gpu_milli, mut value, mut sum) = (0, 0.0, 0.0);
         for class in classes {
             if class.gpu_milli != gpu_milli {
                 gpu_milli = class.gpu_milli;
-                let free = usable(gpu_milli, room.devices) as f64;
+                let free = usable(gpu_milli, node.devices) as f64;
                 if free == 0.0 {
                     break;
                 }
                 value = STRANDED_VALUE * free + (1.0 - STRANDED_VALUE) * free.min(supported);
             }
-            if class.cpu_milli <= room.free_cpu_milli && class.memory <= room.free_memory {
+            if class.cpu_milli <= node.free_cpu_milli && class.memory <= node.free_memory {
                 sum += class.weight * value;
             }
         }
@@ -246,19 +246,26 @@ mod tests {
         Shape { cpu_milli: cores * 1000, memory: 1 << 30, gpu_milli, models: u64::MAX }
     }
 
-    fn room(free_cores: u64, devices: &[u16]) -> Room<'_> {
+    fn gpu_node(free_cores: u64, devices: &[u16]) -> GpuNode<'_> {
         let (memory, free_cpu_milli) = (1 << 40, free_cores * 1000);
-        Room { model: 1, cpu_milli: 96_000, memory, free_cpu_milli, free_memory: memory, devices }
+        GpuNode {
+            model: 1,
+            cpu_milli: 96_000,
+            memory,
+            free_cpu_milli,
+            free_memory: memory,
+            devices,
+        }
     }
 
-    fn prefers_first(shape: Shape, mix: &[(Shape, u64)], nodes: [Room<'_>; 2]) -> bool {
+    fn prefers_first(shape: Shape, mix: &[(Shape, u64)], nodes: [GpuNode<'_>; 2]) -> bool {
         let mut packing = Packing::new(shape, mix.iter().copied(), nodes);
         packing.choose(nodes[0]).score > packing.choose(nodes[1]).score
     }
 
     #[test]
     fn a_share_leaves_rests_that_live_shapes_can_use() {
-        let node = room(96, &[100, 1000, 500, 700]);
+        let node = gpu_node(96, &[100, 1000, 500, 700]);
         let device =
             |live| Packing::new(shape(1, 200), [(shape(1, live), 50)], [node]).choose(node).device;
         assert_eq!(device(500), Some(3));
@@ -267,14 +274,14 @@ mod tests {
 
     #[test]
     fn a_replica_without_gpus_leaves_them_their_cpu() {
-        let nodes = [room(96, &[1000; 4]), room(40, &[1000; 4])];
+        let nodes = [gpu_node(96, &[1000; 4]), gpu_node(40, &[1000; 4])];
         assert!(prefers_first(shape(16, 0), &[(shape(10, 1000), 9)], nodes));
         assert!(!prefers_first(shape(16, 0), &[], nodes));
     }
 
     #[test]
     fn models_are_left_to_those_that_need_them() {
-        let nodes = [room(96, &[1000; 4]), Room { model: 2, ..room(96, &[1000; 2]) }];
+        let nodes = [gpu_node(96, &[1000; 4]), GpuNode { model: 2, ..gpu_node(96, &[1000; 2]) }];
         let any = shape(1, 1000);
         assert!(prefers_first(any, &[(Shape { models: 2, ..any }, 1)], nodes));
         assert!(!prefers_first(any, &[(any, 1)], nodes));
@@ -282,14 +289,14 @@ mod tests {
 
     #[test]
     fn devices_stay_together_for_large_replicas() {
-        let nodes = [room(96, &[1000; 5]), room(96, &[1000; 4])];
+        let nodes = [gpu_node(96, &[1000; 5]), gpu_node(96, &[1000; 4])];
         assert!(prefers_first(shape(1, 1000), &[(shape(1, 4000), 1)], nodes));
     }
 
     #[test]
     fn many_shapes_are_bounded_and_their_order_has_no_effect() {
         let mix = (1..900).map(|i| (Shape { models: 1 + i % 3, ..shape(i % 17, i) }, i % 5));
-        let nodes = [room(9, &[1000, 333]), Room { model: 2, ..room(50, &[777; 3]) }];
+        let nodes = [gpu_node(9, &[1000, 333]), GpuNode { model: 2, ..gpu_node(50, &[777; 3]) }];
         let mut one = Packing::new(shape(1, 250), mix.clone(), nodes);
         let mut other = Packing::new(shape(1, 250), mix.rev(), nodes.into_iter().rev());
         assert!(one.classes.values().all(|classes| classes.len() <= CLASSES_MAX));
