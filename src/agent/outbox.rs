@@ -149,9 +149,10 @@ fn text_bytes(report: &AllocReport) -> usize {
     let of_task = |task: &TaskState| {
         let checks = task.liveness.iter().chain(&task.readiness);
         let exits = task.exits.iter().flat_map(|exits| &exits.last).map(|exit| &exit.reason);
-        let texts = checks.map(|result| &result.message).chain(exits).chain([&task.scrape_error]);
+        let texts = checks.map(|result| &result.message).chain(exits);
         let texts = texts.chain(task.question.iter().flat_map(|asked| [&asked.name, &asked.text]));
-        let said: usize = texts.chain(task.usage.0.keys()).map(String::len).sum();
+        let lengths = texts.chain(task.usage.0.keys()).map(String::len);
+        let said = lengths.sum::<usize>() + task.scrape_error.len();
         let volumes = task.image.iter().flat_map(|image| &image.config.volumes);
         task.error.len() + task.output_tail.len() + said + volumes.map(String::len).sum::<usize>()
     };

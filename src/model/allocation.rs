@@ -14,6 +14,7 @@ use super::ownership::ClusterName;
 use super::reason::Reason;
 use super::resources::Resources;
 use super::run::StepAttempt;
+use super::small_map::SmallMap;
 use super::time::{Millis, Timestamp};
 use super::workflow::StepQuestion;
 use super::workflow::budget::Amounts;
@@ -37,7 +38,7 @@ pub struct Allocation {
     pub reserved: Resources,
     /// The host ports that it reserves there.
     #[serde(default)]
-    pub reserved_ports: Vec<(u16, Protocol)>,
+    pub reserved_ports: Box<[(u16, Protocol)]>,
     /// Its own specification, if it differs from its job's version: a step of a run, with
     /// expressions evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,7 +54,7 @@ pub struct Allocation {
     pub ready: bool,
     /// The state of each task; empty until the agent reports.
     #[serde(default)]
-    pub tasks: BTreeMap<TaskName, TaskState>,
+    pub tasks: SmallMap<TaskName, TaskState>,
     /// Its current activity or error, in one line; may be empty.
     #[serde(default)]
     pub message: Reason,
@@ -173,7 +174,7 @@ impl Move {
 pub struct Grant {
     /// The host port of each named port.
     #[serde(default)]
-    pub ports: BTreeMap<PortName, u16>,
+    pub ports: SmallMap<PortName, u16>,
     /// GPU numbers.
     #[serde(default)]
     pub gpus: Vec<u32>,
@@ -181,8 +182,8 @@ pub struct Grant {
     pub generation: u64,
     /// The adopted containers of another scheduler, by task. They have no labels of orch, since the
     /// engine can't change labels.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub adopted: BTreeMap<TaskName, String>,
+    #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
+    pub adopted: SmallMap<TaskName, String>,
     /// The Mesos task ID of an adopted container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task: Option<String>,
@@ -193,8 +194,8 @@ pub struct Grant {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolated_as: Option<u32>,
     /// The image of each container; empty before format 3.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub images: BTreeMap<TaskName, ImageChoice>,
+    #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
+    pub images: SmallMap<TaskName, ImageChoice>,
     /// The anonymous volumes created by the job's allocations up to this ID were purged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purged_up_to: Option<AllocId>,
@@ -373,8 +374,8 @@ pub struct TaskState {
     #[serde(skip_serializing_if = "Amounts::is_empty")]
     pub usage: Amounts,
     /// Why its own metrics can't be read; empty if they can, and below format 3.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub scrape_error: String,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub scrape_error: Box<str>,
 }
 
 /// The result of a check.
@@ -458,7 +459,7 @@ impl AllocReport {
         for task in self.tasks.values_mut() {
             task.exits = None;
             task.usage.0.clear();
-            task.scrape_error.clear();
+            task.scrape_error = Box::default();
         }
     }
 }

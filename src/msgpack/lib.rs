@@ -44,7 +44,16 @@ impl serde::de::Error for Error {
 /// # Errors
 /// Never for types that derive `Serialize`.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
-    rmp_serde::to_vec_named(value).map_err(|error| Error::new(&error))
+    let mut bytes = Vec::new();
+    encode_into(value, &mut bytes).map(|()| bytes)
+}
+
+/// Appends an encoded value to `bytes`.
+///
+/// # Errors
+/// As [`encode`].
+pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), Error> {
+    rmp_serde::encode::write_named(bytes, value).map_err(|error| Error::new(&error))
 }
 
 /// Decodes a value that fills all of `bytes`.

@@ -167,7 +167,7 @@ impl ApplyContext<'_> {
             let Some(id) = self.place_one(row) else { continue };
             let Some(placed) = self.state.allocs.get(&id) else { continue };
             let mut alloc = (**placed).clone();
-            alloc.grant.adopted.clone_from(&one.containers);
+            alloc.grant.adopted = one.containers.clone().into();
             if self.state.format() >= SECOND {
                 alloc.grant.mesos_task =
                     one.origin.strip_prefix(Adoption::MESOS_ORIGIN_PREFIX).map(str::to_owned);

@@ -11,12 +11,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 
 use super::availability::ServingCounts;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
-use super::jobs::JobOutcome;
+use super::chunk_set::ChunkSet;
+use super::jobs::{Job, JobOutcome};
 use super::{
     AllocChange, ApplyContext, Command, Event, Placement, Placements, Rejected, RejectedCode,
     Reply, State, cost,
@@ -34,6 +35,7 @@ use crate::model::name::{AllocId, JobId, NodeName, PortName};
 use crate::model::node::Node;
 use crate::model::reason::Reason;
 use crate::model::resources::Resources;
+use crate::model::small_map::SmallMap;
 use crate::model::time::Timestamp;
 
 /// Maximum number of a job's newest allocations that are searched for the last attempt at a
@@ -41,7 +43,7 @@ use crate::model::time::Timestamp;
 const REPLACEMENT_SEARCH_MAX: usize = 256;
 
 /// What an allocation reserves: resources, host ports, and those by name.
-pub(super) type AllocReservation = (Resources, Vec<(u16, Protocol)>, BTreeMap<PortName, u16>);
+pub(super) type AllocReservation = (Resources, Box<[(u16, Protocol)]>, SmallMap<PortName, u16>);
 
 impl State {
     /// Whether an allocation may be placed there now. A replica (of a system job: a node) must have
@@ -55,16 +57,26 @@ impl State {
         version: u64,
         previous: Option<AllocId>,
     ) -> bool {
-        let Some(job) = self.jobs.get(id) else { return false };
-        let overlap = job.allows_overlap();
-        let system = job.spec().kind == JobKind::System;
-        let on_node = system.then(|| self.allocs_on(node).filter(|alloc| alloc.job == *id));
-        let on_node = on_node.into_iter().flatten();
-        let here = self.live_in(id, index).chain(on_node.filter(|alloc| !alloc.ended()));
-        here.into_iter().all(|alloc| {
+        self.jobs
+            .get(id)
+            .is_some_and(|job| self.is_slot_free_in((id, job), index, node, version, previous))
+    }
+
+    fn is_slot_free_in(
+        &self,
+        (id, job): (&JobId, &Job),
+        index: u32,
+        node: &NodeName,
+        version: u64,
+        previous: Option<AllocId>,
+    ) -> bool {
+        let may_remain = |alloc: &Arc<Allocation>| {
             let other = !job.runs_alike(alloc.version, version);
-            overlap && (!alloc.is_active() || Some(alloc.id) == previous || other)
-        })
+            job.allows_overlap() && (!alloc.is_active() || Some(alloc.id) == previous || other)
+        };
+        let on_node = || self.allocs_on(node).filter(|alloc| alloc.job == *id && !alloc.ended());
+        self.live_in(id, index).all(may_remain)
+            && (job.spec().kind != JobKind::System || on_node().all(may_remain))
     }
 
     /// Whether the capacity, ports and GPUs of a lost allocation are still free on its node, and in its
@@ -124,7 +136,8 @@ impl State {
             ports.insert(port.name.clone(), *number);
             reserved_ports.push((*number, port.protocol));
         }
-        used.gpus.fits(&row.gpus, reserved).then_some((reserved, reserved_ports, ports))
+        let fits = used.gpus.fits(&row.gpus, reserved);
+        fits.then(|| (reserved, reserved_ports.into(), ports.into()))
     }
 
     /// Adds or updates an allocation in its table and all indexes.
@@ -132,8 +145,8 @@ impl State {
         let alloc = Arc::new(alloc);
         let before = self.allocs.insert(alloc.id, alloc.clone());
         if before.is_none() {
-            self.allocs_of_job.entry(alloc.job.clone()).or_default().insert(alloc.id);
-            self.allocs_on_node.entry(alloc.node.clone()).or_default().insert(alloc.id);
+            update(&mut self.allocs_of_job, &alloc.job, |ids| ids.insert(alloc.id));
+            update(&mut self.allocs_on_node, &alloc.node, |ids| ids.insert(alloc.id));
         }
         self.count_unsteady(before.as_deref(), Some(&alloc));
         self.count_complete(before.as_deref(), Some(&alloc));
@@ -141,26 +154,41 @@ impl State {
         let held = before.is_some_and(|before| !before.ended());
         if held == alloc.ended() {
             self.projects.count(&alloc, !held);
-            let used = self.uses.entry(alloc.node.clone()).or_default();
-            if held {
-                used.release(&alloc)
-            } else {
-                used.reserve(&alloc)
-            }
+            update(&mut self.uses, &alloc.node, |used| {
+                if held { used.release(&alloc) } else { used.reserve(&alloc) }
+            });
             let place = (alloc.index, alloc.id, alloc.version);
             if held {
                 remove_from(&mut self.live_of_job, &alloc.job, place)
             } else {
-                self.live_of_job.entry(alloc.job.clone()).or_default().insert(place);
+                update(&mut self.live_of_job, &alloc.job, |live| live.insert(place));
             }
         }
+    }
+
+    /// Adds an allocation of a snapshot, which shares long names with its job and node.
+    pub(super) fn load_alloc(&mut self, mut alloc: Allocation) {
+        if let Some((id, _)) = self.jobs.get_key_value(&alloc.job) {
+            alloc.job = id.clone();
+        }
+        if let Some((name, _)) = self.nodes.get_key_value(&alloc.node) {
+            alloc.node = name.clone();
+        }
+        if let Some(Note { text: Reason::Placed { node }, .. }) = alloc.notes.first_mut()
+            && *node == alloc.node
+        {
+            *node = alloc.node.clone();
+        }
+        self.put_alloc(alloc);
     }
 
     fn count_unsteady(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
         let counts =
             |alloc: &&Allocation| !alloc.ended() && (!alloc.available() || alloc.moving.is_some());
         match (before.filter(counts), now.filter(counts)) {
-            (None, Some(alloc)) => *self.unsteady_of_job.entry(alloc.job.clone()).or_default() += 1,
+            (None, Some(alloc)) => {
+                update(&mut self.unsteady_of_job, &alloc.job, |count| *count += 1)
+            }
             (Some(alloc), None) => match self.unsteady_of_job.get_mut(&alloc.job) {
                 Some(count @ 2..) => *count -= 1,
                 _ => drop(self.unsteady_of_job.remove(&alloc.job)),
@@ -200,8 +228,8 @@ impl State {
 
     /// The number of a job's ended allocations.
     pub fn ended_count(&self, job: &JobId) -> usize {
-        let all = self.allocs_of_job.get(job).map_or(0, OrdSet::len);
-        all - self.live_of_job.get(job).map_or(0, OrdSet::len)
+        let all = self.allocs_of_job.get(job).map_or(0, ChunkSet::len);
+        all - self.live_count(job)
     }
 
     /// Gives every order a new generation, since after a restore, agents may have newer orders than
@@ -236,8 +264,20 @@ impl State {
     }
 }
 
-fn remove_from<K: Ord + Clone, V: Ord + Clone>(
-    index: &mut OrdMap<K, OrdSet<V>>,
+/// Changes an entry of an index, or a new one. `entry` alone would search twice for an existing one.
+fn update<K: Ord + Clone, V: Clone + Default>(
+    index: &mut OrdMap<K, V>,
+    key: &K,
+    change: impl FnOnce(&mut V),
+) {
+    match index.get_mut(key) {
+        Some(value) => change(value),
+        None => change(index.entry(key.clone()).or_default()),
+    }
+}
+
+fn remove_from<K: Ord + Clone, V: Ord + Copy>(
+    index: &mut OrdMap<K, ChunkSet<V>>,
     key: &K,
     value: V,
 ) {
@@ -275,7 +315,8 @@ impl ApplyContext<'_> {
         let job = self.state.jobs.get(&row.job)?.clone();
         let node = self.state.nodes.get(&row.node)?.clone();
         let current = job.current();
-        let back = self.state.latest_deployment(&job).and_then(|latest| latest.from);
+        let latest = self.state.latest_deployment(&job);
+        let back = latest.and_then(|latest| latest.from);
         // A replacement runs the same version as the allocation that it replaces.
         let stands_in = || {
             let previous = self.state.allocs.get(&row.previous?)?;
@@ -289,7 +330,13 @@ impl ApplyContext<'_> {
             return None;
         }
         self.count_placement(&row.job, job.spec(), &row.node);
-        if !self.state.is_slot_free(&row.job, row.index, &row.node, row.version, row.previous) {
+        if !self.state.is_slot_free_in(
+            (&row.job, &job),
+            row.index,
+            &row.node,
+            row.version,
+            row.previous,
+        ) {
             return None;
         }
         let version = job.version(row.version)?;
@@ -307,7 +354,6 @@ impl ApplyContext<'_> {
         let previous = row.previous.and_then(|id| self.state.allocs.get(&id)).cloned();
         let at = self.stamp.at;
         let batch = matches!(spec.kind, JobKind::Batch { .. });
-        let latest = self.state.latest_deployment(&job);
         // If the previous allocation keeps running, the last attempt to replace it counts.
         let tried = previous.as_ref().filter(|previous| previous.is_active());
         let tried = tried.and_then(|previous| self.last_replacement(previous));
@@ -340,7 +386,7 @@ impl ApplyContext<'_> {
             job: row.job.clone(),
             version: row.version,
             index: row.index,
-            node: row.node.clone(),
+            node: node.name.clone(),
             grant: Grant {
                 ports,
                 gpus: row.gpus,
@@ -371,7 +417,7 @@ impl ApplyContext<'_> {
             began_at: None,
             health_since: at,
             ready_since: at,
-            notes: vec![self.note(Reason::Placed { node: row.node.clone() })],
+            notes: vec![self.note(Reason::Placed { node: node.name.clone() })],
         };
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Placed, &Reason::NONE);
@@ -384,10 +430,12 @@ impl ApplyContext<'_> {
     /// Counts the work of checking a placement, beyond that of its allocation.
     pub(super) fn count_placement(&self, id: &JobId, spec: &JobSpec, node: &NodeName) {
         let state = &*self.state;
-        let on_node = state.allocs_on_node.get(node).filter(|_| spec.kind == JobKind::System);
+        let on_node =
+            (spec.kind == JobKind::System).then(|| state.allocs_on_node.get(node)).flatten();
         let group = spec.placement.together.iter().flat_map(|name| state.group(&id.project, name));
-        let in_group = group.map(|(id, _)| 1 + state.live_of_job.get(id).map_or(0, OrdSet::len));
-        self.work.add_each(on_node.map_or(0, OrdSet::len) + in_group.sum::<usize>(), cost::LOOKUP);
+        let in_group = group.map(|(id, _)| 1 + state.live_count(id));
+        self.work
+            .add_each(on_node.map_or(0, ChunkSet::len) + in_group.sum::<usize>(), cost::LOOKUP);
         self.work.add_each(spec.tasks.iter().map(|task| 1 + task.volumes.len()).sum(), cost::SCAN);
         let rules = state.projects.get(&id.project).map(|project| project.settings.nodes.len());
         self.work.add_each(rules.unwrap_or(0), cost::LOOKUP);
@@ -684,6 +732,7 @@ impl ApplyContext<'_> {
             // The first entry, with the placement, is kept.
             alloc.notes.remove(1);
         }
+        alloc.notes.reserve_exact(1);
         alloc.notes.push(self.note(reason));
     }
 
@@ -723,7 +772,7 @@ fn truncate_task_state(task: &TaskState) -> TaskState {
     TaskState {
         outputs,
         exits,
-        scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX),
+        scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX).into(),
         image: task.image.clone().map(|image| Box::new(image.bounded())),
         question: task.question.as_ref().map(|question| Box::new(question.bounded())),
         usage: task.usage.bounded(),

@@ -510,9 +510,9 @@ pub struct AllocMove {
 /// Placements in columns: row *i* of each column is one allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Placements {
-    /// The jobs, with the version that was planned; `job` has indexes into this list.
+    /// The jobs, with the version that was planned; `job` has indexes into this list. May repeat.
     pub jobs: Vec<(JobId, u64)>,
-    /// The nodes; `node` has indexes into this list.
+    /// The nodes; `node` has indexes into this list. May repeat.
     pub nodes: Vec<NodeName>,
     /// The index into `jobs`.
     pub job: Vec<u32>,
@@ -550,22 +550,23 @@ pub struct Placement {
     pub step: Option<(u16, u32)>,
 }
 
+/// The position of an item among the last few of a list, to which it is added otherwise. Searching
+/// the whole list would take longer than planning the row.
+fn recent_or_new<T: PartialEq>(list: &mut Vec<T>, item: T) -> u32 {
+    const RECENT: usize = 16;
+    let back = list.iter().rev().take(RECENT).position(|known| *known == item);
+    if back.is_none() {
+        list.push(item);
+    }
+    (list.len() - 1 - back.unwrap_or(0)) as u32
+}
+
 impl Placements {
     /// Adds a row.
     pub fn push(&mut self, row: Placement) {
-        let job = (row.job, row.version);
-        // Rows of one job follow each other, so it is usually the last one.
-        let job_at = self.jobs.iter().rposition(|known| *known == job).unwrap_or_else(|| {
-            self.jobs.push(job);
-            self.jobs.len() - 1
-        });
-        let node_at = self.nodes.iter().position(|known| *known == row.node).unwrap_or_else(|| {
-            self.nodes.push(row.node);
-            self.nodes.len() - 1
-        });
-        self.job.push(job_at as u32);
+        self.job.push(recent_or_new(&mut self.jobs, (row.job, row.version)));
         self.index.push(row.index);
-        self.node.push(node_at as u32);
+        self.node.push(recent_or_new(&mut self.nodes, row.node));
         self.ports.push(row.ports);
         self.gpus.push(row.gpus);
         self.previous.push(row.previous);

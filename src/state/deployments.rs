@@ -386,6 +386,9 @@ impl ApplyContext<'_> {
         else {
             return;
         };
+        if latest.progress_at == self.stamp.at {
+            return;
+        }
         let mut latest = (**latest).clone();
         latest.progress_at = self.stamp.at;
         self.state.deployments.insert(latest.id, Arc::new(latest));

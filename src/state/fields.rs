@@ -5,8 +5,10 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet, Vector};
 
 use super::backlog::Remainder;
+use super::chunk_set::ChunkSet;
 use super::dependencies::NeededBy;
 use super::expose::RouteOwners;
+use super::id_map::IdMap;
 use super::parts::RequestParts;
 use super::placement_rules::AvoidedBy;
 use super::projects::ProjectTable;
@@ -38,7 +40,7 @@ macro_rules! define_state {
             pub(crate) next_deployment: u64,
             pub(crate) jobs: OrdMap<JobId, Arc<Job>>,
             pub(crate) nodes: OrdMap<NodeName, Arc<Node>>,
-            pub(crate) allocs: OrdMap<AllocId, Arc<Allocation>>,
+            pub(crate) allocs: IdMap<Arc<Allocation>>,
             pub(crate) deployments: OrdMap<DeploymentId, Arc<Deployment>>,
             pub(crate) variables: VariableTable,
             pub(crate) replies: OrdMap<String, Arc<StoredReply>>,
@@ -59,7 +61,7 @@ macro_rules! define_state {
             pub(crate) backlog: Vector<Remainder>,
             /// In the state of a snapshot of one project: that project.
             pub(crate) only_project: Option<ProjectName>,
-            // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
+            // Indexes, derived from `jobs`, `nodes` and `allocs`, and not part of a snapshot.
             pub(crate) needed_by: NeededBy,
             pub(crate) autoscaled: OrdSet<JobId>,
             pub(crate) totals: crate::totals::TotalsIndex,
@@ -69,15 +71,16 @@ macro_rules! define_state {
             /// Services, system jobs and workflows that should run and have templates,
             /// with the paths that those read.
             pub(crate) configured: OrdMap<JobId, Arc<PathSet>>,
-            pub(crate) allocs_of_job: OrdMap<JobId, OrdSet<AllocId>>,
-            pub(crate) allocs_on_node: OrdMap<NodeName, OrdSet<AllocId>>,
+            pub(crate) allocs_of_job: OrdMap<JobId, ChunkSet<AllocId>>,
+            pub(crate) allocs_on_node: OrdMap<NodeName, ChunkSet<AllocId>>,
             /// Allocations that have not ended, by replica number, with their version.
-            pub(crate) live_of_job: OrdMap<JobId, OrdSet<(u32, AllocId, u64)>>,
+            pub(crate) live_of_job: OrdMap<JobId, ChunkSet<(u32, AllocId, u64)>>,
             /// The number of those that are not ready, or are being moved or stopped.
             pub(crate) unsteady_of_job: OrdMap<JobId, u32>,
             /// The number of allocations that are complete.
             pub(crate) complete_of_job: OrdMap<JobId, usize>,
             pub(crate) uses: OrdMap<NodeName, NodeUse>,
+            pub(crate) draining: OrdSet<NodeName>,
         }
     };
 }

@@ -698,7 +698,7 @@ impl ApplyContext<'_> {
             return;
         }
         let mut is_empty = self.remove_runs(id);
-        for alloc in self.state.allocs_of_job.get(id).cloned().unwrap_or_default() {
+        for &alloc in &self.state.allocs_of_job.get(id).cloned().unwrap_or_default() {
             is_empty &= !self.must_pause();
             if !is_empty {
                 break;

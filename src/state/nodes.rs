@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::bulk::AllocAction;
-use super::{ApplyContext, Event, NodeChange, Rejected, RejectedCode, Reply, cost};
+use super::{ApplyContext, Event, NodeChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{
     NODE_LOSSES_KEPT, PROBATION_LOSSES, PROBATION_MS, PROBATION_MS_MAX, PROBATION_WITHIN_MS,
     REQUEST_WORK_MAX,
@@ -15,6 +15,18 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
+
+impl State {
+    /// Adds or updates a node in its table and the index of drains.
+    pub(super) fn insert_node(&mut self, node: Node) {
+        if node.drain.is_some() {
+            self.draining.insert(node.name.clone());
+        } else {
+            self.draining.remove(&node.name);
+        }
+        self.nodes.insert(node.name.clone(), Arc::new(node));
+    }
+}
 
 impl ApplyContext<'_> {
     pub(super) fn register_node(&mut self, spec: &NodeSpec) -> Result<Reply, Rejected> {
@@ -90,7 +102,7 @@ impl ApplyContext<'_> {
         };
         self.work.add_each(self.state.projects.exclusive_constraints(), cost::LOOKUP);
         self.state.projects.index_node(&node.name, Some(&node));
-        self.state.nodes.insert(node.name.clone(), Arc::new(node));
+        self.state.insert_node(node);
         self.emit(event);
     }
 
@@ -254,6 +266,7 @@ impl ApplyContext<'_> {
         }
         self.each_alloc(&self.ids_on(name), &AllocAction::Abandon);
         self.state.nodes.remove(name);
+        self.state.draining.remove(name);
         self.state.projects.index_node(name, None);
         let message = self.remove_homes(name);
         self.emit(Event::NodeChanged {

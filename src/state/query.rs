@@ -6,6 +6,7 @@ use imbl::OrdSet;
 
 use super::access::AccessTable;
 use super::certificates::CertificateTable;
+use super::chunk_set::ChunkSet;
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{Allocation, Assignment, Desired};
@@ -187,6 +188,31 @@ impl State {
         self.nodes.values()
     }
 
+    /// The number of nodes.
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// The nodes that have a drain, by name.
+    pub fn draining_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.draining.iter().filter_map(|name| self.nodes.get(name))
+    }
+
+    /// The number of allocations, including ended ones.
+    pub fn alloc_count(&self) -> usize {
+        self.allocs.len()
+    }
+
+    /// The number of a job's allocations that have not ended.
+    pub fn live_count(&self, job: &JobId) -> usize {
+        self.live_of_job.get(job).map_or(0, ChunkSet::len)
+    }
+
+    /// The number of those that are not ready, or are being moved or stopped.
+    pub fn unsteady_count(&self, job: &JobId) -> usize {
+        self.unsteady_of_job.get(job).map_or(0, |count| *count as usize)
+    }
+
     /// An allocation.
     pub fn alloc(&self, id: AllocId) -> Option<&Arc<Allocation>> {
         self.allocs.get(&id)
@@ -229,9 +255,14 @@ impl State {
         job: &JobId,
         index: u32,
     ) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
-        let all = (index, AllocId(0), 0)..=(index, AllocId(u64::MAX), u64::MAX);
-        let ids = self.live_of_job.get(job).map(|ids| ids.range(all));
-        ids.into_iter().flatten().filter_map(|(_, id, _)| self.allocs.get(id))
+        let mut ids = Vec::new();
+        // New replicas usually have higher numbers than all others.
+        if let Some(live) = self.live_of_job.get(job)
+            && live.last().is_some_and(|last| last.0 >= index)
+        {
+            ids.extend(live.iter_from((index, AllocId(0), 0)).take_while(|one| one.0 == index));
+        }
+        ids.into_iter().filter_map(|(_, id, _): &(u32, AllocId, u64)| self.allocs.get(id))
     }
 
     /// A node's allocations, oldest first, including ended ones.

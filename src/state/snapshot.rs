@@ -200,9 +200,9 @@ pub(super) fn write_for_checksum(state: &State, out: &mut impl Write) -> Result<
 fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(), SnapshotError> {
     out.write_all(MAGIC)?;
     out.write_all(&VERSION.to_be_bytes())?;
-    let mut rows = 0;
+    let (mut rows, mut bytes) = (0, Vec::new());
     let mut put = |row: RowRef<'_>| -> Result<(), SnapshotError> {
-        let bytes = codec::to_bytes(&row)?;
+        encode_row(&row, &mut bytes)?;
         out.write_all(&(bytes.len() as u32).to_be_bytes())?;
         out.write_all(&bytes)?;
         rows += 1;
@@ -288,10 +288,15 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
-    let bytes = codec::to_bytes(&RowRef::End { rows: before_end })?;
+    encode_row(&RowRef::End { rows: before_end }, &mut bytes)?;
     out.write_all(&(bytes.len() as u32).to_be_bytes())?;
     out.write_all(&bytes)?;
     Ok(())
+}
+
+fn encode_row(row: &RowRef<'_>, buffer: &mut Vec<u8>) -> Result<(), CodecError> {
+    buffer.clear();
+    orch_msgpack::encode_into(row, buffer).map_err(|error| CodecError::Malformed(error.to_string()))
 }
 
 /// Reads a state.
@@ -316,14 +321,14 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
         return Err(SnapshotError::Version(version));
     }
     let mut state = State::default();
-    let mut count = 0;
+    let (mut count, mut bytes) = (0, Vec::new());
     let (mut trees, mut shared) = (RowReader::default(), SharedRowData::default());
     loop {
         let length = read_u32(input)? as usize;
         if length > SNAPSHOT_ROW_BYTES_MAX {
             return Err(SnapshotError::Damaged("a row is too long"));
         }
-        let mut bytes = Vec::new();
+        bytes.clear();
         // Grows with the bytes that are there, not with the claimed length.
         input.by_ref().take(length as u64).read_to_end(&mut bytes)?;
         if bytes.len() < length {
@@ -392,17 +397,15 @@ fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<()
         Row::Job(id, job) => {
             state.put_job(id, Arc::new(job));
         }
-        Row::Node(node) => {
-            state.nodes.insert(node.name.clone(), Arc::new(node));
-        }
+        Row::Node(node) => state.insert_node(node),
         Row::Alloc(alloc) => {
             let own_spec = shared.same_spec(&alloc).or(alloc.own_spec);
-            state.put_alloc(Allocation { own_spec, ..alloc });
+            state.load_alloc(Allocation { own_spec, ..alloc });
         }
         Row::SameAttempt(alloc) => {
             let spec = step_of(&alloc).and_then(|step| shared.steps.get(&step)).cloned();
             let spec = spec.ok_or(SnapshotError::Damaged("an attempt has no specification"))?;
-            state.put_alloc(Allocation { own_spec: Some(spec), ..alloc });
+            state.load_alloc(Allocation { own_spec: Some(spec), ..alloc });
         }
         Row::TimeSet(set) => state.time_set = set,
         Row::Purge(job, alloc) => drop(state.purges.insert(job, alloc)),

@@ -19,6 +19,7 @@ mod placement_rules;
 mod pools;
 mod projects;
 mod reasons;
+mod scale;
 mod secrets;
 mod previews;
 mod sources;

@@ -98,7 +98,10 @@ impl State {
         shift_all([&mut self.last.at, &mut self.staging.at], by);
         change_each(&mut self.jobs, |job| shift_job(Arc::make_mut(job), by));
         change_each(&mut self.nodes, |node| shift_node(Arc::make_mut(node), by));
-        change_each(&mut self.allocs, |alloc| shift_alloc(Arc::make_mut(alloc), by));
+        for mut alloc in self.allocs.clone().values().cloned() {
+            shift_alloc(Arc::make_mut(&mut alloc), by);
+            self.allocs.insert(alloc.id, alloc);
+        }
         change_each(&mut self.deployments, |one| shift_deployment(Arc::make_mut(one), by));
         change_each(&mut self.replies, |reply| shift_all([&mut Arc::make_mut(reply).at], by));
         change_each(&mut self.parts, |parts| shift_all([&mut parts.at], by));

@@ -344,7 +344,7 @@ fn bounded(state: &TaskState) -> TaskState {
     let output_tail = state.output_tail[from..].to_owned();
     TaskState {
         error: truncate(&state.error),
-        scrape_error: truncate(&state.scrape_error),
+        scrape_error: truncate(&state.scrape_error).into(),
         output_tail,
         ..state.clone()
     }

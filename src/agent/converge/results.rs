@@ -93,7 +93,7 @@ impl AllocReconciler {
                 self.update_task(&key, |task, _| task.state.question = Some(Box::new(question)));
             }
             Event::Scraped { key, error } => {
-                self.update_task(&key, |task, _| task.state.scrape_error = error);
+                self.update_task(&key, |task, _| task.state.scrape_error = error.into());
             }
             Event::UsageRead { key, usage, problem } => {
                 self.update_task(&key, |task, _| {

@@ -30,7 +30,7 @@ impl EventLoop {
             run,
             handle,
             // A check may use the port of another task of the job.
-            ports: assignment.grant.ports.clone(),
+            ports: assignment.grant.ports.clone().into(),
             addresses: probe::addresses(&assignment.spec),
             bind_address: self.config.bind_address,
             own_address: self.config.address.parse().ok().filter(|_| adopted),

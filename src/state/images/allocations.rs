@@ -1,6 +1,5 @@
 //! Chooses the images of allocations, and pins those that agents report.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ImagePins;
@@ -9,6 +8,7 @@ use crate::model::image::ImageChoice;
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{NodeName, TaskName};
 use crate::model::run::RunId;
+use crate::model::small_map::SmallMap;
 use crate::state::{ApplyContext, Job, State, cost};
 
 impl State {
@@ -18,7 +18,7 @@ impl State {
         job: &Job,
         version: u64,
         node: &NodeName,
-    ) -> BTreeMap<TaskName, ImageChoice> {
+    ) -> SmallMap<TaskName, ImageChoice> {
         let none = ImagePins::default();
         self.choices_with_pins(
             job.pins_of(version).unwrap_or(&none),
@@ -35,7 +35,7 @@ impl State {
         spec: &JobSpec,
         node: &NodeName,
         job: Option<&Job>,
-    ) -> BTreeMap<TaskName, ImageChoice> {
+    ) -> SmallMap<TaskName, ImageChoice> {
         let choice = |task: &TaskSpec| {
             let image = task.image().filter(|_| !self.is_format_2())?;
             let previous = job.and_then(|job| job.last_pin(image.0));

@@ -162,7 +162,7 @@ impl ApplyContext<'_> {
             status: AllocStatus::Pending,
             health: Health::Unknown,
             ready: false,
-            tasks: BTreeMap::default(),
+            tasks: Default::default(),
             message: Reason::NONE,
             previous: None,
             failures: 0,

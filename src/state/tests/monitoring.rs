@@ -84,7 +84,7 @@ fn report_exits(alloc: u64, restarts: u32) -> Command {
             at == 0,
         );
     }
-    let (exits, scrape_error) = (Some(Box::new(exits)), "refused".to_owned());
+    let (exits, scrape_error) = (Some(Box::new(exits)), "refused".into());
     let task = TaskState { restarts, exits, scrape_error, ..TaskState::default() };
     let mut command = report("n0", alloc, AllocStatus::Running);
     if let Command::ReportAllocs { reports, .. } = &mut command {

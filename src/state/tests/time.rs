@@ -79,7 +79,7 @@ proptest! {
         prop_assert_eq!(wrong.stamp().at, to);
         prop_assert_eq!(wrong.jobs, right.jobs);
         prop_assert_eq!(wrong.nodes, right.nodes);
-        prop_assert_eq!(wrong.allocs, right.allocs);
+        prop_assert_eq!(Vec::from_iter(wrong.allocs()), Vec::from_iter(right.allocs()));
         prop_assert_eq!(wrong.deployments, right.deployments);
     }
 }

@@ -21,7 +21,7 @@ impl Cluster {
     /// Reports a change of the only task twice, as after a lost acknowledgement.
     fn report_task(&mut self, status: AllocStatus, change: impl FnOnce(&mut TaskState)) {
         let alloc = self.state.allocs().find(|alloc| !alloc.ended()).unwrap().clone();
-        let mut tasks = alloc.tasks.clone();
+        let mut tasks = std::collections::BTreeMap::from(alloc.tasks.clone());
         change(tasks.values_mut().next().unwrap());
         let (id, generation) = (alloc.id, alloc.grant.generation);
         let report = AllocReport {
@@ -128,14 +128,14 @@ fn restarts_on_an_older_agent_count_from_format_3_on() {
 fn a_failed_scrape_is_a_warning_while_it_lasts() {
     let (mut cluster, id) = running(THIRD);
     cluster.report_task(AllocStatus::Running, |task| {
-        (task.phase, task.scrape_error) = (TaskPhase::Running, "answered 404".to_owned())
+        (task.phase, task.scrape_error) = (TaskPhase::Running, "answered 404".into())
     });
     assert_eq!(
         cluster.status_of(&id).warnings,
         ["can't scrape the metrics of billing.0: answered 404"]
     );
     assert!(cluster.status_of(&id).row.message.starts_with("can't scrape"));
-    cluster.report_task(AllocStatus::Running, |task| task.scrape_error.clear());
+    cluster.report_task(AllocStatus::Running, |task| task.scrape_error = "".into());
     assert!(cluster.status_of(&id).warnings.is_empty());
 }
 

@@ -305,7 +305,7 @@ fn what_was_taken_over_is_named_whole_to_who_is_to_end_it() {
     let named = |orders: &[v1::StopOrder]| {
         let containers = |order: &v1::StopOrder| {
             let assignment: Assignment = codec::from_bytes(&order.assignment).expect("one");
-            assignment.grant.adopted.into_values().collect::<String>()
+            assignment.grant.adopted.values().cloned().collect::<String>()
         };
         orders.iter().map(containers).collect::<Vec<_>>()
     };
