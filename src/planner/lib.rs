@@ -37,12 +37,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::incremental::Planner;
 use self::pass::Pass;
-pub use self::pass::{node_reservation, plan};
+pub use self::pass::{node_reservation, plan, plan_with};
 pub use self::replacements::{NodeImages, PrefetchStatus, Replacement, Replacements};
 pub use self::replicas::{
     GROUP_PLACEMENT_DELAY, RescheduleTime, desired_replicas, reschedule_time,
 };
-pub use self::scheduler::rebalance;
+pub use self::scheduler::{FleetView, rebalance};
 use self::scheduler::{NodeRefusal, NodeRefusals};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::{Millis, Timestamp};

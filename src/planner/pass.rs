@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::replicas::was_stopped_for_update;
-use super::scheduler::{Fleet, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes};
+use super::scheduler::{
+    Fleet, FleetView, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes,
+};
 use super::{
     Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, replicas,
     runs,
@@ -30,6 +32,8 @@ pub(super) struct Pass<'s> {
     /// The fleet including replicas that had to leave a node and are not placed yet; created when
     /// needed.
     displaced: Option<Fleet<'s>>,
+    /// Until `displaced` takes it.
+    view: FleetView,
 }
 
 impl<'s> Pass<'s> {
@@ -40,7 +44,9 @@ impl<'s> Pass<'s> {
         request: &PlacementRequest<'s>,
     ) -> Result<Option<NodeName>, NodeRefusals> {
         let (state, now) = (self.state, self.inputs.now);
-        let fleet = self.displaced.get_or_insert_with(|| with_displaced(state, now));
+        let fleet = self
+            .displaced
+            .get_or_insert_with(|| with_displaced(std::mem::take(&mut self.view), state, now));
         match fleet.place_after(request) {
             Ok(placed) => Ok(Some(placed.node)),
             // A replica that has to leave its node can stay until there is free capacity.
@@ -74,8 +80,8 @@ impl<'s> Pass<'s> {
 }
 
 /// The fleet including a replacement for each replica that was stopped on a draining node.
-fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
-    let mut fleet = Fleet::new(state);
+fn with_displaced(view: FleetView, state: &State, now: Timestamp) -> Fleet<'_> {
+    let mut fleet = Fleet::with_view(state, view);
     let mut seen = BTreeSet::new();
     let draining = state.draining_nodes();
     for alloc in draining.flat_map(|node| state.allocs_on(&node.name)) {
@@ -94,7 +100,7 @@ fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
         }
         let (version, spec) = (job.current().version, job.spec());
         // If it can't be placed, it takes no capacity.
-        let _ = fleet.place(&PlacementRequest {
+        fleet.try_place(&PlacementRequest {
             id,
             version,
             spec,
@@ -113,9 +119,20 @@ fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
 
 /// Runs all planners.
 pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
+    plan_with(&mut FleetView::default(), state, inputs, scope)
+}
+
+/// Like [`plan`], and faster with the view of an earlier pass.
+pub fn plan_with(
+    kept: &mut FleetView,
+    state: &State,
+    inputs: &PlanInputs,
+    scope: &PlanScope,
+) -> Plan {
+    let view = std::mem::take(kept);
     let plan = Plan::default();
     let (requests, stops, given_up) = (Vec::new(), Vec::new(), Vec::new());
-    let mut pass = Pass { state, inputs, plan, requests, stops, given_up, displaced: None };
+    let mut pass = Pass { state, inputs, plan, requests, stops, given_up, displaced: None, view };
     let covers_cluster = scope.all || scope.jobs.is_empty();
     if covers_cluster {
         liveness::expire_disconnected(&mut pass);
@@ -124,6 +141,7 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
     if !pass.plan.commands.is_empty() {
         // The consequences are planned on the new state.
         pass.plan.only_nodes = true;
+        *kept = pass.view;
         return pass.plan;
     }
     runs::plan_timers(&mut pass);
@@ -152,7 +170,8 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
     if let Some(at) = pass.plan.job_replan_at.iter().map(|(_, at)| *at).min() {
         pass.plan.schedule_replan(at);
     }
-    let Pass { mut plan, mut stops, given_up, requests, .. } = pass;
+    let Pass { mut plan, mut stops, given_up, requests, displaced, view, .. } = pass;
+    *kept = displaced.map_or(view, Fleet::into_view);
     for allocs in given_up.chunks(STOPS_PER_COMMAND_MAX) {
         plan.commands.push(Command::GiveUpAllocs { allocs: allocs.to_vec() });
     }
@@ -163,7 +182,7 @@ pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
             plan.commands.push(Command::StopAllocs { stops: stops.to_vec() });
         }
     }
-    queue::place(state, requests, &mut plan);
+    queue::place(kept, state, &requests, &mut plan);
     plan
 }
 

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use super::Plan;
 use super::replicas::was_stopped_for_update;
 use super::scheduler::{
-    EquivalenceKey, Fleet, NodeRefusal, NodeRefusals, PendingCapacity, PlacementRequest,
+    EquivalenceKey, Fleet, FleetView, NodeRefusal, NodeRefusals, PendingCapacity, PlacementRequest,
+    ReservedNodes,
 };
 use crate::limits::{
     OVERDUE_MS, PLACEMENTS_PER_COMMAND_MAX, REQUEST_BYTES_MAX, STOPS_PER_COMMAND_MAX,
@@ -20,7 +21,7 @@ use crate::limits::{
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::{Millis, Timestamp};
-use crate::state::{Command, Placements, State};
+use crate::state::{Command, Placement, Placements, State};
 
 /// The size of a placement in the log without its ports and GPUs, in bytes.
 const ROW_BYTES: usize = 64;
@@ -36,7 +37,9 @@ struct QueueRank {
 }
 
 struct QueueEntry<'s> {
-    request: PlacementRequest<'s>,
+    request: &'s PlacementRequest<'s>,
+    /// If it is the first run of a gang: all of them.
+    gang: Option<&'s [PlacementRequest<'s>]>,
     rank: QueueRank,
     since: Timestamp,
     /// Since when its job is overdue; only one replica of a job is.
@@ -67,39 +70,40 @@ fn overdue_since(
     Some(last + Millis(OVERDUE_MS)).filter(|at| *at <= request.now && request.replaced().is_none())
 }
 
-fn build_queues<'s>(state: &'s State, requests: Vec<PlacementRequest<'s>>) -> Queues<'s> {
+fn build_queues<'s>(state: &'s State, requests: &'s [PlacementRequest<'s>]) -> Queues<'s> {
     // Among whom priorities decide: a project with a quota, or all without one.
     let circle = |request: &PlacementRequest<'s>| {
         Some(&request.id.project).filter(|own| state.projects().has_quota(own))
     };
     let mut highest: BTreeMap<Option<&ProjectName>, u8> = BTreeMap::new();
-    for request in requests
-        .chunk_by(|one, other| std::ptr::eq(one.spec, other.spec) && one.id == other.id)
-        .filter_map(<[_]>::first)
-    {
+    let jobs =
+        || requests.chunk_by(|one, other| std::ptr::eq(one.spec, other.spec) && one.id == other.id);
+    for request in jobs().filter_map(<[_]>::first) {
         let known = highest.entry(circle(request)).or_default();
         *known = request.spec.priority.max(*known);
     }
     let (mut queues, mut seen) = (Queues::new(), BTreeSet::new());
-    for request in requests {
-        let since = waiting_since(state, &request);
-        let overdue =
-            seen.insert(request.id).then(|| overdue_since(state, &request, since)).flatten();
-        // It does not get ahead of what would preempt it at once.
-        let ahead =
-            overdue.is_some() && highest.get(&circle(&request)) <= Some(&request.spec.priority);
-        let made_way = request.previous.is_some_and(was_stopped_for_update);
-        let rank = QueueRank {
-            priority: Reverse(if ahead { u8::MAX } else { request.spec.priority }),
-            anywhere: request.node.is_none() && request.home(state).is_none() && !made_way,
-            in_time: overdue.is_none(),
-        };
-        queues.entry(&request.id.project).or_default().push_back(QueueEntry {
-            request,
-            rank,
-            since,
-            overdue,
-        });
+    for requests in jobs() {
+        let first = &requests[0];
+        let queue = queues.entry(&first.id.project).or_default();
+        let since = waiting_since(state, first);
+        let mut overdue =
+            seen.insert(first.id).then(|| overdue_since(state, first, since)).flatten();
+        let gang = first.spec.placement.gang.then_some(requests);
+        for request in if gang.is_some() { &requests[..1] } else { requests } {
+            let since = request.step.map_or(since, |_| waiting_since(state, request));
+            let overdue = overdue.take();
+            // It does not get ahead of what would preempt it at once.
+            let ahead =
+                overdue.is_some() && highest.get(&circle(request)) <= Some(&request.spec.priority);
+            let made_way = request.previous.is_some_and(was_stopped_for_update);
+            let rank = QueueRank {
+                priority: Reverse(if ahead { u8::MAX } else { request.spec.priority }),
+                anywhere: request.node.is_none() && request.home(state).is_none() && !made_way,
+                in_time: overdue.is_none(),
+            };
+            queue.push_back(QueueEntry { request, gang, rank, since, overdue });
+        }
     }
     for queue in queues.values_mut() {
         queue
@@ -110,11 +114,19 @@ fn build_queues<'s>(state: &'s State, requests: Vec<PlacementRequest<'s>>) -> Qu
 }
 
 /// Finds a node for each replica, in order.
-pub(super) fn place<'s>(state: &'s State, requests: Vec<PlacementRequest<'s>>, plan: &mut Plan) {
+pub(super) fn place<'s>(
+    view: &mut FleetView,
+    state: &'s State,
+    requests: &'s [PlacementRequest<'s>],
+    plan: &mut Plan,
+) {
+    if requests.is_empty() {
+        return view.observe(state);
+    }
     let mut queues = build_queues(state, requests);
     let mut round = PlacementRound {
         state,
-        fleet: Fleet::new(state),
+        fleet: Fleet::with_view(state, std::mem::take(view)),
         plan,
         placements: Placements::default(),
         size_bytes: 0,
@@ -125,7 +137,7 @@ pub(super) fn place<'s>(state: &'s State, requests: Vec<PlacementRequest<'s>>, p
         state.projects().get(name).is_some_and(|project| !project.settings.guaranteed.is_empty())
     });
     round.for_each_in_order(guaranteed.collect(), |round, one| {
-        if round.fleet.is_covered(&one.request) {
+        if round.fleet.is_covered(one.request) {
             round.place(&one)
         } else {
             queues.entry(&one.request.id.project).or_default().push_back(one)
@@ -133,6 +145,7 @@ pub(super) fn place<'s>(state: &'s State, requests: Vec<PlacementRequest<'s>>, p
     });
     round.for_each_in_order(queues, |round, one| round.place(&one));
     round.flush();
+    *view = round.fleet.into_view();
 }
 
 /// The placements of one pass.
@@ -157,10 +170,12 @@ impl<'s> PlacementRound<'_, 's> {
         mut queues: Queues<'s>,
         mut take: impl FnMut(&mut Self, QueueEntry<'s>),
     ) {
-        let is_shared = queues.len() > 1;
+        if queues.len() == 1 {
+            return queues.into_values().flatten().for_each(|one| take(self, one));
+        }
         let turn = |fleet: &mut Fleet<'s>, queue: &VecDeque<QueueEntry<'s>>| {
             let QueueEntry { request, rank, since, .. } = queue.front()?;
-            let share = if is_shared { fleet.share(&request.id.project) } else { 0 };
+            let share = fleet.share(&request.id.project);
             Some(Reverse((*rank, share, *since, &request.id.project)))
         };
         let mut turns: BinaryHeap<_> =
@@ -172,7 +187,10 @@ impl<'s> PlacementRound<'_, 's> {
         }
     }
 
-    fn place(&mut self, QueueEntry { request, overdue, .. }: &QueueEntry<'s>) {
+    fn place(&mut self, QueueEntry { request, gang, overdue, .. }: &QueueEntry<'s>) {
+        if let Some(gang) = gang {
+            return self.place_gang(request.id, gang, *overdue);
+        }
         let equal = request.is_interchangeable(self.state);
         if equal && self.unplaceable.contains(&request.equivalence_key(self.state)) {
             if let Some(unplaced) = self.plan.unplaced.get_mut(request.id) {
@@ -180,35 +198,59 @@ impl<'s> PlacementRound<'_, 's> {
             }
             return;
         }
-        let refusals = match self.fleet.place(request) {
-            Ok(row) => {
-                self.size_bytes += ROW_BYTES + 3 * row.ports.len() + 5 * row.gpus.len();
-                self.placements.push(row);
-                if self.placements.len() == PLACEMENTS_PER_COMMAND_MAX
-                    || self.size_bytes >= REQUEST_BYTES_MAX / 4
-                {
-                    self.flush();
-                }
-                return;
-            }
-            Err(refusals) => refusals,
-        };
+        if let Some(row) = self.fleet.try_place(request) {
+            self.flush_if_full(std::slice::from_ref(&row));
+            return self.placements.push(row);
+        }
         let pending = self.fleet.free_capacity(request);
         let kept = overdue
             .filter(|_| pending.is_none())
-            .and_then(|at| self.fleet.reserve_node(request, at));
+            .and_then(|at| self.fleet.reserve_node(request, at, &mut ReservedNodes::new()));
         let kept = kept.map(|node| NodeRefusals::only(NodeRefusal::ReservedForJob { node }));
         let known = self.plan.add_unplaced(request.id, NodeRefusals::default());
         // A replica for which capacity is being freed must not lose it to another.
         if pending.is_some() || !known.is_capacity_pending() {
-            known.refusals =
-                pending.as_ref().map(PendingCapacity::refusals).or(kept).unwrap_or(refusals);
+            known.refusals = pending
+                .as_ref()
+                .map(PendingCapacity::refusals)
+                .or(kept)
+                .unwrap_or_else(|| self.fleet.refusals(request));
         }
         match pending {
             Some(pending) => self.victims.entry(request.id).or_default().extend(pending.victims),
             None if equal => drop(self.unplaceable.insert(request.equivalence_key(self.state))),
             None => {}
         }
+    }
+
+    fn place_gang(
+        &mut self,
+        id: &'s JobId,
+        gang: &[PlacementRequest<'s>],
+        overdue: Option<Timestamp>,
+    ) {
+        match self.fleet.place_gang(gang, overdue) {
+            Ok(rows) => {
+                self.flush_if_full(&rows);
+                rows.into_iter().for_each(|row| self.placements.push(row));
+            }
+            Err(refusal) => {
+                self.plan.add_unplaced(id, refusal.refusals).count = gang.len() as u32;
+                self.victims.entry(id).or_default().extend(refusal.victims);
+            }
+        }
+    }
+
+    /// Counts rows that have to be in one command, and begins a new one if they need it.
+    fn flush_if_full(&mut self, rows: &[Placement]) {
+        let bytes: usize =
+            rows.iter().map(|row| ROW_BYTES + 3 * row.ports.len() + 5 * row.gpus.len()).sum();
+        if self.placements.len() + rows.len() > PLACEMENTS_PER_COMMAND_MAX
+            || self.size_bytes + bytes > REQUEST_BYTES_MAX / 4
+        {
+            self.flush();
+        }
+        self.size_bytes += bytes;
     }
 
     /// Preemptions come before placements, which may use up the guarantee that they are checked against.

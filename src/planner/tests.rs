@@ -54,6 +54,8 @@ struct Cluster {
     cut_off: BTreeSet<NodeName>,
     /// What all image names stand for on each node.
     images: BTreeMap<NodeName, Image>,
+    /// Every plan is also made with this one.
+    view: std::cell::RefCell<FleetView>,
 }
 
 impl Cluster {
@@ -69,6 +71,7 @@ impl Cluster {
             successors: Replacements::default(),
             cut_off: BTreeSet::new(),
             images: BTreeMap::new(),
+            view: Default::default(),
         };
         for i in 0..nodes {
             let mut node = Node::example(&format!("n{i}"));
@@ -120,7 +123,11 @@ impl Cluster {
         let successors = Some(self.successors.clone());
         let inputs =
             PlanInputs { now: self.now, last_heartbeat, node_timeout, replacements: successors };
-        plan(&self.state, &inputs, &PlanScope { all: true, ..PlanScope::default() })
+        let scope = PlanScope { all: true, ..PlanScope::default() };
+        let kept = plan_with(&mut self.view.borrow_mut(), &self.state, &inputs, &scope);
+        let fresh = plan(&self.state, &inputs, &scope);
+        assert_eq!((&kept.commands, &kept.unplaced), (&fresh.commands, &fresh.unplaced));
+        kept
     }
 
     /// Asks the agents for the images that the plan needs; whether any was missing.

@@ -446,7 +446,7 @@ pub const STOPS_PER_COMMAND_MAX: usize = 2048;
 /// Placements in one command. Internal.
 pub const PLACEMENTS_PER_COMMAND_MAX: usize = 2048;
 /// Replicas for which one planner pass preempts others. Internal.
-pub const PREEMPTIONS_PER_PASS_MAX: usize = 256;
+pub const PREEMPTIONS_PER_PASS_MAX: usize = 4096;
 /// Combinations of victims that are tried on one node before the first good one is taken. Internal.
 pub const PREEMPTION_STEPS_MAX: usize = 20_000;
 /// Replicas that one `orch rebalance` moves.

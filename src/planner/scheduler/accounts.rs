@@ -18,7 +18,9 @@ const FULL_SHARE: u128 = 1 << 40;
 /// The accounts of all projects; each is made when needed.
 pub(super) struct ProjectAccounts<'s> {
     state: &'s State,
-    capacity: Option<Resources>,
+    capacity: Resources,
+    /// What is being stopped.
+    stopping: BTreeMap<&'s ProjectName, QuotaUsage>,
     /// Including the placements of this pass.
     held: BTreeMap<&'s ProjectName, QuotaUsage>,
     /// For projects with replicas for which capacity is being freed: their usage afterwards.
@@ -26,14 +28,31 @@ pub(super) struct ProjectAccounts<'s> {
     covers: BTreeMap<&'s ProjectName, GuaranteeCoverage>,
 }
 
+/// The account of one project at some point of a pass: held, projected, covered.
+pub(super) struct SavedAccount(QuotaUsage, Option<QuotaUsage>, GuaranteeCoverage);
+
 impl<'s> ProjectAccounts<'s> {
-    pub(super) fn new(state: &'s State) -> Self {
-        let (held, later, covers) = Default::default();
-        Self { state, capacity: None, held, projected: later, covers }
+    pub(super) fn new(state: &'s State, capacity: Resources) -> Self {
+        let (stopping, held, projected, covers) = Default::default();
+        Self { state, capacity, stopping, held, projected, covers }
     }
 
-    fn capacity(&mut self) -> Resources {
-        *self.capacity.get_or_insert_with(|| self.state.capacity())
+    pub(super) fn save(&mut self, project: &'s ProjectName) -> SavedAccount {
+        let later = self.projected.get(project).copied();
+        SavedAccount(*self.held(project), later, self.cover(project).clone())
+    }
+
+    pub(super) fn restore(&mut self, project: &'s ProjectName, saved: SavedAccount) {
+        let SavedAccount(held, later, cover) = saved;
+        self.held.insert(project, held);
+        self.projected.remove(project);
+        self.projected.extend(later.map(|later| (project, later)));
+        self.covers.insert(project, cover);
+    }
+
+    pub(super) fn add_stopping(&mut self, alloc: &'s Allocation) {
+        let sum = self.stopping.entry(&alloc.job.project).or_default();
+        *sum = sum.plus(QuotaUsage::one(alloc.reserved));
     }
 
     pub(super) fn held(&mut self, project: &'s ProjectName) -> &mut QuotaUsage {
@@ -45,18 +64,12 @@ impl<'s> ProjectAccounts<'s> {
         if let Some(later) = self.projected.get(project) {
             return *later;
         }
-        let leaving = live(self.state, project).filter(|alloc| !alloc.is_active());
-        leaving.fold(*self.held(project), |held, alloc| held.minus(QuotaUsage::one(alloc.reserved)))
+        let leaving = self.stopping.get(project).copied().unwrap_or_default();
+        self.held(project).minus(leaving)
     }
 
     pub(super) fn cover(&mut self, project: &'s ProjectName) -> &mut GuaranteeCoverage {
-        let known = self.state.projects().get(project);
-        let capacity = if known.is_some_and(|known| !known.settings.guaranteed.is_empty()) {
-            self.capacity()
-        } else {
-            Resources::default()
-        };
-        self.covers.entry(project).or_insert_with(|| self.state.coverage(project, capacity))
+        self.covers.entry(project).or_insert_with(|| self.state.coverage(project, self.capacity))
     }
 
     /// Why its project can't have a replica now.
@@ -123,6 +136,7 @@ impl<'s> ProjectAccounts<'s> {
         &mut self,
         request: &PlacementRequest<'s>,
         chosen: &[AllocId],
+        has_weaker: bool,
         is_taken: impl Fn(AllocId) -> bool,
     ) -> Option<Vec<AllocId>> {
         let (state, project) = (self.state, &request.id.project);
@@ -133,7 +147,8 @@ impl<'s> ProjectAccounts<'s> {
             return None;
         }
         let mut weaker = Vec::new();
-        for alloc in live(state, project).filter(|alloc| alloc.is_active() && !is_taken(alloc.id)) {
+        let own = has_weaker.then(|| live(state, project)).into_iter().flatten();
+        for alloc in own.filter(|alloc| alloc.is_active() && !is_taken(alloc.id)) {
             let priority = state.priority_of(alloc);
             if chosen.contains(&alloc.id) {
                 held = held.minus(QuotaUsage::one(alloc.reserved));
@@ -180,7 +195,7 @@ impl<'s> Fleet<'s> {
         let accounts = &mut self.accounts;
         let later = accounts.projected.get(project).copied();
         let held = later.unwrap_or_else(|| *accounts.held(project));
-        weighted_share(self.state, project, held.resources, accounts.capacity())
+        weighted_share(self.state, project, held.resources, accounts.capacity)
     }
 
     /// Whether its project's guarantee would cover a replica.

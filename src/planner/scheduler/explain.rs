@@ -1,11 +1,15 @@
 //! Explains for every node why it can't take a replica.
 
-use super::fleet::refusal_now;
-use super::preempt::being_freed;
-use super::score::ReplicaSpread;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::fleet::Fleet;
+use super::node_table::{NodeIndex, NodeTable};
+use super::refusal::{static_job_refusal, usage_refusal};
+use super::spread::ReplicaSpread;
+use super::view::stopping_allocs;
 use super::{NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes, refusal_when_empty};
-use crate::model::allocation::Allocation;
-use crate::model::job::{JobSpec, UpdateOrder};
+use crate::model::allocation::{AllocStatus, Allocation};
+use crate::model::job::{JobKind, JobSpec, UpdateOrder};
 use crate::model::name::NodeName;
 use crate::model::quota::QuotaUsage;
 use crate::pools::fits_new_node;
@@ -37,7 +41,8 @@ pub fn explain_replica(
     previous: Option<&Allocation>,
 ) -> PlacementExplanation {
     let id = spec.id();
-    let mut replica_spread = ReplicaSpread::new(state, &id, spec);
+    let mut nodes = NodeTable::new(state);
+    let mut replica_spread = ReplicaSpread::new(state, &mut nodes, &id, spec);
     let now = state.stamp().at;
     let (version, node, failed, turned_down) = (0, None, None, None);
     let request = PlacementRequest {
@@ -54,7 +59,7 @@ pub fn explain_replica(
         step: None,
     };
     if let Some(previous) = request.replaced() {
-        replica_spread.remove(state, previous);
+        replica_spread.remove(&nodes, previous);
     }
     let stops = request.replaced().filter(|_| spec.order() == UpdateOrder::StopFirst);
     let used = |node: &NodeName| {
@@ -72,50 +77,75 @@ pub fn explain_replica(
         let refusals = NodeRefusals::only(NodeRefusal::Project(block));
         return PlacementExplanation { fits: Vec::new(), refusals, never };
     }
+    let refusal = |at: NodeIndex, used: &NodeUse| {
+        static_job_refusal(state, spec, &nodes[at])
+            .or_else(|| usage_refusal(&request, at, &nodes[at], used, &replica_spread))
+    };
     if let Some(home) = request.home(state) {
-        return explain_on_home(state, &request, home, &used(home), &replica_spread);
+        let why = nodes.find(home).map(|at| refusal(at, &used(home)));
+        if why == Some(None) {
+            let fits = vec![home.clone()];
+            return for_gang(
+                state,
+                &request,
+                PlacementExplanation { fits, ..PlacementExplanation::default() },
+            );
+        }
+        let never =
+            state.node(home).is_some_and(|node| refusal_when_empty(state, spec, node).is_some());
+        let why = why.flatten().map(Box::new);
+        let refusals = NodeRefusals::only(NodeRefusal::Data { node: home.clone(), why });
+        return PlacementExplanation { fits: Vec::new(), refusals, never };
     }
     let mut explanation = PlacementExplanation { never: true, ..PlacementExplanation::default() };
-    for node in state.nodes() {
-        if refusal_when_empty(state, spec, node).is_none() {
+    for (at, node) in nodes.iter() {
+        if explanation.never && refusal_when_empty(state, spec, node).is_none() {
             explanation.never = false;
         }
-        match refusal_now(state, &request, node, &used(&node.name), &replica_spread) {
+        match refusal(at, &used(&node.name)) {
             None => explanation.fits.push(node.name.clone()),
             Some(refusal) => explanation.refusals.add(refusal),
         }
     }
     explanation.never = explanation.never && !fits_new_node(state, spec);
-    if explanation.fits.is_empty()
-        && let Some(node) = being_freed(state, &request, &replica_spread)
-    {
-        explanation.refusals = NodeRefusals::only(NodeRefusal::BeingFreed { node });
+    if explanation.fits.is_empty() {
+        // The job's own allocations don't count, since they may have been preempted themselves.
+        let mut later = BTreeMap::new();
+        for alloc in stopping_allocs(state).filter(|alloc| alloc.job != id) {
+            let Some(at) = nodes.find(&alloc.node) else { continue };
+            later.entry(at).or_insert_with(|| state.node_use(&alloc.node)).release(alloc);
+        }
+        if let Some((at, _)) = later.iter().find(|(at, used)| refusal(**at, used).is_none()) {
+            let node = nodes[*at].name.clone();
+            explanation.refusals = NodeRefusals::only(NodeRefusal::BeingFreed { node });
+        }
     }
-    explanation
+    for_gang(state, &request, explanation)
 }
 
-fn explain_on_home(
+/// A run of a gang only fits if all missing runs do.
+fn for_gang(
     state: &State,
     request: &PlacementRequest<'_>,
-    home: &NodeName,
-    used: &NodeUse,
-    replica_spread: &ReplicaSpread<'_>,
+    alone: PlacementExplanation,
 ) -> PlacementExplanation {
-    let why = match state.node(home) {
-        None => None,
-        Some(node) => match refusal_now(state, request, node, used, replica_spread) {
-            None => {
-                return PlacementExplanation {
-                    fits: vec![home.clone()],
-                    ..PlacementExplanation::default()
-                };
-            }
-            Some(refusal) => Some(Box::new(refusal)),
-        },
-    };
-    let never = state
-        .node(home)
-        .is_some_and(|node| refusal_when_empty(state, request.spec, node).is_some());
-    let refusals = NodeRefusals::only(NodeRefusal::Data { node: home.clone(), why });
-    PlacementExplanation { fits: Vec::new(), refusals, never }
+    let JobKind::Batch { completions, .. } = request.spec.kind else { return alone };
+    if !request.spec.placement.gang || alone.never {
+        return alone;
+    }
+    let present = state.allocs_of(request.id).filter(|alloc| {
+        (alloc.is_active() || alloc.status == AllocStatus::Complete)
+            && state.job(request.id).is_some_and(|job| job.runs_current(alloc.version))
+    });
+    let present: BTreeSet<_> = present.map(|alloc| alloc.index).collect();
+    let missing = (0..completions).filter(|index| !present.contains(index));
+    let requests: Vec<_> = missing
+        .map(|index| PlacementRequest { index, previous: None, ..request.clone() })
+        .collect();
+    match Fleet::new(state).place_gang(&requests, None) {
+        Ok(_) => alone,
+        Err(refusal) => {
+            PlacementExplanation { fits: Vec::new(), refusals: refusal.refusals, never: false }
+        }
+    }
 }

@@ -1,64 +1,99 @@
 //! Chooses a node, host ports and GPUs for a replica, and tracks what a pass has placed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::accounts::ProjectAccounts;
+use super::gang::GangUndoLog;
+use super::gpus::{GpuScorer, tightest_devices};
+use super::node_table::NodeIndex;
 use super::ports::choose_ports;
-use super::preempt::PreemptionCache;
-use super::score::{self, ReplicaSpread};
-use super::suitable::{NodeGroup, SuitableNodes};
-use super::{EquivalenceKey, NodeRefusal, NodeRefusals, PlacementRequest, refusal};
+use super::preempt::{FreedNodes, PreemptionCache};
+use super::ranking::NodeRanking;
+use super::spread::ReplicaSpread;
+use super::suitable::SuitableNodes;
+use super::victim_ranking::VictimRanking;
+use super::{EquivalenceKey, FleetView, NodeRefusal, NodeRefusals, PlacementRequest, refusal};
 use crate::model::allocation::Allocation;
-use crate::model::name::{GroupName, NodeName, ProjectName};
-use crate::model::node::Node;
+use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::quota::QuotaUsage;
-use crate::model::resources::ResourceKind;
 use crate::model::run::RunId;
 use crate::state::{NodeUse, Placement, State};
 
-/// Maximum number of suitable nodes that are scored for a replica within a group. Internal.
-const CANDIDATES_MAX: usize = 48;
-/// Maximum number of groups with the same score that are examined. Internal.
-const GROUPS_MAX: usize = 64;
-/// Maximum number of kinds of jobs with which a job is compared, to share their nodes. Internal.
-const KINDS_MAX: usize = 64;
+/// Maximum number of projects that take turns without losing their searches. Internal.
+const SEARCHES_MAX: usize = 128;
 
 /// The nodes with their reserved resources, including placements of this pass.
 pub(crate) struct Fleet<'s> {
     pub(super) state: &'s State,
-    pub(super) uses: BTreeMap<&'s NodeName, NodeUse>,
-    pub(super) jobs: BTreeMap<EquivalenceKey<'s>, FleetJobView<'s>>,
-    pub(super) suitable: Vec<SuitableNodes<'s>>,
+    pub(super) view: FleetView,
+    /// The job of the last request, which is usually that of the next.
+    current: Option<Box<FleetJobView<'s>>>,
+    jobs: BTreeMap<EquivalenceKey<'s>, Box<FleetJobView<'s>>>,
+    /// Those of `jobs` that keep their searches: the last one of each project.
+    searching: VecDeque<EquivalenceKey<'s>>,
+    /// The nodes that have changed during this pass, in order. Searches look at them again.
+    pub(super) changes: Vec<NodeIndex>,
     /// For nodes where capacity is being freed for a replica: the reserved resources afterwards,
     /// including that replica. Other replicas have to fit as well.
-    pub(super) projected: BTreeMap<&'s NodeName, NodeUse>,
+    pub(super) projected: BTreeMap<NodeIndex, NodeUse>,
     pub(super) preemption: PreemptionCache<'s>,
     pub(super) accounts: ProjectAccounts<'s>,
     /// Where groups of jobs were placed in this pass.
-    group_nodes: BTreeMap<(&'s ProjectName, &'s GroupName), &'s NodeName>,
+    pub(super) group_nodes: BTreeMap<(&'s ProjectName, &'s GroupName), NodeName>,
+    /// Where jobs that others avoid were placed in this pass.
+    avoided: BTreeMap<&'s JobId, Vec<NodeIndex>>,
+    /// Set while a gang is being placed.
+    pub(super) undo: Option<GangUndoLog>,
 }
 
 /// The fleet from the point of view of a job.
 pub(super) struct FleetJobView<'s> {
-    pub(super) replica_spread: ReplicaSpread<'s>,
-    /// Its position in the fleet's `suitable`.
-    pub(super) suitable: usize,
+    key: EquivalenceKey<'s>,
+    pub(super) spread: ReplicaSpread<'s>,
+    pub(super) suitable: Arc<SuitableNodes>,
+    pub(super) searches: NodeSearches,
+    needs_address: bool,
+}
+
+/// What the search for one replica leaves to the next. It relies on a node only getting worse for
+/// the job, unless it is among the fleet's `changes`.
+#[derive(Default)]
+pub(super) struct NodeSearches {
+    pub(super) ranking: Option<NodeRanking>,
+    pub(super) gpus: Option<GpuScorer>,
+    pub(super) freed: Option<FreedNodes>,
+    pub(super) victims: VictimRanking,
 }
 
 impl<'s> Fleet<'s> {
     pub(crate) fn new(state: &'s State) -> Self {
+        Self::with_view(state, FleetView::default())
+    }
+
+    pub(crate) fn with_view(state: &'s State, mut view: FleetView) -> Self {
+        view.refresh(state);
         Self {
             state,
-            uses: BTreeMap::new(),
+            accounts: ProjectAccounts::new(state, view.capacity),
+            view,
+            current: None,
             jobs: BTreeMap::new(),
-            suitable: Vec::new(),
+            searching: VecDeque::new(),
+            changes: Vec::new(),
             projected: BTreeMap::new(),
             preemption: PreemptionCache::default(),
-            accounts: ProjectAccounts::new(state),
             group_nodes: BTreeMap::new(),
+            avoided: BTreeMap::new(),
+            undo: None,
         }
+    }
+
+    /// The view, for another pass.
+    pub(crate) fn into_view(self) -> FleetView {
+        self.view
     }
 
     /// Chooses node, ports and GPUs for `request`, and reserves them.
@@ -66,43 +101,18 @@ impl<'s> Fleet<'s> {
         &mut self,
         request: &PlacementRequest<'s>,
     ) -> Result<Placement, NodeRefusals> {
-        if let Some(block) = self.accounts.placement_block(request) {
-            return Err(NodeRefusals::only(NodeRefusal::Project(block)));
-        }
-        let state = self.state;
-        let view = self.view(request);
-        let left =
-            request.replaced().filter(|previous| view.replica_spread.remove(state, previous));
-        let placed = self.find(request).and_then(|node| self.reserve_on(request, node));
-        if placed.is_err()
-            && let Some(left) = left
-            && let Some(view) = self.jobs.get_mut(&request.equivalence_key(self.state))
-        {
-            view.replica_spread.restore(state, left);
-        }
-        placed
+        self.try_place(request).ok_or_else(|| self.refusals(request))
     }
 
-    /// The fleet from the point of view of a replica's job.
-    pub(super) fn view(&mut self, request: &PlacementRequest<'s>) -> &mut FleetJobView<'s> {
-        let (state, known) = (self.state, &mut self.suitable);
-        let view = self.jobs.entry(request.equivalence_key(self.state)).or_insert_with(|| {
-            let mut latest = (0..known.len()).rev().take(KINDS_MAX);
-            let suitable =
-                latest.find(|at| known[*at].matches(state, request)).unwrap_or_else(|| {
-                    known.push(SuitableNodes::new(state, request));
-                    known.len() - 1
-                });
-            debug_assert_eq!(known[suitable].refusals, SuitableNodes::new(state, request).refusals);
-            FleetJobView {
-                replica_spread: ReplicaSpread::new(state, request.id, request.spec),
-                suitable,
-            }
-        });
-        if let Some(node) = request.group().and_then(|group| self.group_nodes.get(&group)) {
-            view.replica_spread.set_group_node(node);
+    /// Like [`Self::place`], without the reasons, which take a look at every node.
+    pub(crate) fn try_place(&mut self, request: &PlacementRequest<'s>) -> Option<Placement> {
+        if self.accounts.placement_block(request).is_some() {
+            return None;
         }
-        view
+        self.with_job(request, |fleet, job| {
+            let at = fleet.find(job, request)?;
+            fleet.reserve_on(job, request, at)
+        })
     }
 
     /// Like [`Self::place`], as if the previous allocation had stopped.
@@ -110,18 +120,17 @@ impl<'s> Fleet<'s> {
         &mut self,
         request: &PlacementRequest<'s>,
     ) -> Result<Placement, NodeRefusals> {
-        let state = self.state;
         let Some(before) = request.replaced() else { return self.place(request) };
         let uses = |fleet: &mut Self,
                     change: fn(&mut NodeUse, &Allocation),
                     count: fn(QuotaUsage, QuotaUsage) -> QuotaUsage| {
             let held = fleet.accounts.held(&before.job.project);
             *held = count(*held, QuotaUsage::one(before.reserved));
-            let node = &before.node;
-            change(fleet.uses.entry(node).or_insert_with(|| state.node_use(node)), before);
+            if let Some(at) = fleet.view.nodes.find(&before.node) {
+                fleet.change_use(at, |used| change(used, before));
+            }
         };
         uses(self, NodeUse::release, QuotaUsage::minus);
-        self.suitable.iter_mut().for_each(SuitableNodes::reopen);
         let placed = self.place(request);
         if placed.is_err() {
             uses(self, NodeUse::reserve, QuotaUsage::plus);
@@ -129,236 +138,257 @@ impl<'s> Fleet<'s> {
         placed
     }
 
-    pub(super) fn find(
+    /// Runs a search with the view of a replica's job, in which the allocation that it replaces
+    /// does not count. That one counts again if nothing is found.
+    pub(super) fn with_job<T>(
         &mut self,
         request: &PlacementRequest<'s>,
-    ) -> Result<&'s Node, NodeRefusals> {
-        let state = self.state;
-        let Some(view) = self.jobs.get(&request.equivalence_key(self.state)) else {
-            return Err(NodeRefusals::default());
-        };
-        if let Some(name) = request.node {
-            let node =
-                state.node(name).ok_or_else(|| self.suitable[view.suitable].refusals.clone())?;
-            let used = self.uses.entry(name).or_insert_with(|| state.node_use(name));
-            let later = self.projected.get(name);
-            let refusal = refusal_now(state, request, node, used, &view.replica_spread)
-                .or_else(|| projected_refusal(request, node, used, later?, &view.replica_spread));
-            return match refusal {
-                None => Ok(node),
-                Some(refusal) => Err(NodeRefusals::only(refusal)),
-            };
-        }
-        if let Some(home) = request.home(state) {
-            let refused = |why| NodeRefusals::only(NodeRefusal::Data { node: home.clone(), why });
-            let node = state.node(home).ok_or_else(|| refused(None))?;
-            let used = self.uses.entry(home).or_insert_with(|| state.node_use(home));
-            let later = self.projected.get(home);
-            let refusal = refusal_now(state, request, node, used, &view.replica_spread)
-                .or_else(|| projected_refusal(request, node, used, later?, &view.replica_spread));
-            return match refusal {
-                None => Ok(node),
-                Some(refusal) => Err(refused(Some(Box::new(refusal)))),
-            };
-        }
-        for wish in [request.move_target(), request.volume_node(state), request.prepared.chosen]
-            .into_iter()
-            .flatten()
-        {
-            let Some(node) = state.node(wish) else { continue };
-            let used = self.uses.entry(wish).or_insert_with(|| state.node_use(wish));
-            let later = self.projected.get(wish);
-            let refused = refusal_now(state, request, node, used, &view.replica_spread)
-                .or_else(|| projected_refusal(request, node, used, later?, &view.replica_spread));
-            if refused.is_none() {
-                return Ok(node);
-            }
-        }
-        // Full nodes are only looked at to say why there is none.
-        self.search(request, true).or_else(|_| self.search(request, false))
+        search: impl FnOnce(&mut Self, &mut FleetJobView<'s>) -> Option<T>,
+    ) -> Option<T> {
+        let (mut job, left) = self.begin_search(request);
+        let found = search(self, &mut job);
+        self.end_search(request, job, left.filter(|_| found.is_none()));
+        found
     }
 
-    /// The best of a job's suitable nodes, or of those that are still open.
-    fn search(
+    fn begin_search(
         &mut self,
         request: &PlacementRequest<'s>,
-        only_open: bool,
-    ) -> Result<&'s Node, NodeRefusals> {
-        let (state, seed, reserved) = (self.state, seed(request), request.spec.reserved());
-        let view = self
-            .jobs
-            .get(&request.equivalence_key(self.state))
-            .ok_or_else(NodeRefusals::default)?;
-        let suitable = &mut self.suitable[view.suitable];
-        let mut refusals =
-            if only_open { NodeRefusals::default() } else { suitable.refusals.clone() };
-        let mut best: Option<(f64, &'s Node)> = None;
-        let worth = |group: &NodeGroup<'s>| {
-            let alike =
-                group.nodes.first().map_or(0.0, |node| view.replica_spread.spread_score(node));
-            score::group_score(alike, group.preference)
-        };
-        let mut groups: Vec<_> = suitable.groups.iter().map(worth).zip(0..).collect();
-        groups.sort_by(|(left, _), (right, _)| right.total_cmp(left));
-        // Limits the number of examined groups with the same score, since each node may be a group
-        // of its own.
-        let equals = groups.chunk_by(|(one, _), (other, _)| one == other);
-        let turned = equals.flat_map(|equals| {
-            let start = (seed % equals.len() as u64) as usize;
-            equals[start..].iter().chain(&equals[..start])
-        });
-        // The score of the current groups, and how many of them had a suitable node.
-        let (mut of_worth, mut groups_with_fit) = (f64::NAN, 0);
-        for (worth, at) in turned {
-            // Nodes of the next groups can't have a better score.
-            if best.is_some_and(|(top, _)| top >= worth + score::NODE_MAX) {
-                break;
-            }
-            if of_worth != *worth {
-                (of_worth, groups_with_fit) = (*worth, 0);
-            } else if groups_with_fit >= GROUPS_MAX {
-                continue;
-            }
-            let group: &mut NodeGroup<'s> = &mut suitable.groups[*at];
-            let nodes = if only_open { &group.open } else { &group.nodes };
-            let start = (seed % nodes.len().max(1) as u64) as usize;
-            let (mut seen, mut full) = (0, Vec::new());
-            // Starts at a different node for each replica, so that a large fleet fills evenly.
-            for at in (start..nodes.len()).chain(0..start) {
-                let node = nodes[at];
-                let used =
-                    self.uses.entry(&node.name).or_insert_with(|| state.node_use(&node.name));
-                if only_open && node.resources.minus(used.resources).lacks(reserved).is_some() {
-                    full.push(at);
-                    continue;
-                }
-                let later = self.projected.get(&node.name);
-                let refused = refusal::usage_refusal(request, node, used, &view.replica_spread)
-                    .or_else(|| {
-                        projected_refusal(request, node, used, later?, &view.replica_spread)
-                    });
-                if let Some(refusal) = refused {
-                    refusals.add(refusal);
-                    continue;
-                }
-                if ports_are_tight(request, node, used)
-                    && let Err(refusal) = choose_ports(request, node, used)
-                {
-                    refusals.add(refusal);
-                    continue;
-                }
-                let mut score = worth + score::node(request.spec, node, used, &view.replica_spread);
-                if request.is_penalized(&node.name) {
-                    score -= score::PREVIOUS_NODE_PENALTY;
-                }
-                // With equal scores, the first by name, so that plans are reproducible.
-                let better = best.is_none_or(|(top, known)| {
-                    score > top || (score == top && node.name < known.name)
-                });
-                if better {
-                    best = Some((score, node));
-                }
-                seen += 1;
-                if seen >= CANDIDATES_MAX {
-                    break;
-                }
-            }
-            full.sort_unstable();
-            for at in full.into_iter().rev() {
-                group.open.swap_remove(at);
-            }
-            groups_with_fit += usize::from(seen > 0);
+    ) -> (Box<FleetJobView<'s>>, Option<NodeIndex>) {
+        let key = request.equivalence_key(self.state);
+        let current = self.current.take_if(|job| job.key == key);
+        let mut job = current.unwrap_or_else(|| self.switch_job(key, request));
+        if let Some(node) = request.group().and_then(|group| self.group_nodes.get(&group))
+            && job.spread.group_node.replace(node.clone()).is_some_and(|other| other != *node)
+        {
+            job.searches = NodeSearches::default();
         }
-        best.map(|(_, node)| node).ok_or(refusals)
+        let left = request.replaced().and_then(|alloc| job.spread.remove(&self.view.nodes, alloc));
+        self.changes.extend(left);
+        if left.is_some() && request.spec.placement.limits_values() {
+            job.searches = NodeSearches::default();
+        }
+        (job, left)
+    }
+
+    fn end_search(
+        &mut self,
+        request: &PlacementRequest<'s>,
+        mut job: Box<FleetJobView<'s>>,
+        stays: Option<NodeIndex>,
+    ) {
+        if let Some((at, alloc)) = stays.zip(request.replaced()) {
+            job.spread.restore(at, alloc);
+            if request.spec.placement.limits_values() {
+                job.searches = NodeSearches::default();
+            }
+        }
+        // These may have been worse for this replica than they are for the next.
+        let own = request.previous.into_iter().chain(request.failed).map(|alloc| &alloc.node);
+        let own = own.chain(request.prepared.failed).filter(|node| request.is_penalized(node));
+        self.changes.extend(own.filter_map(|node| self.view.nodes.find(node)));
+        self.current = Some(job);
+    }
+
+    fn switch_job(
+        &mut self,
+        key: EquivalenceKey<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> Box<FleetJobView<'s>> {
+        self.jobs.extend(self.current.take().map(|job| (job.key, job)));
+        let known = self.jobs.remove(&key);
+        let last = self.searching.iter().position(|(id, ..)| id.project == request.id.project);
+        let last = last.or((self.searching.len() == SEARCHES_MAX).then_some(0));
+        if let Some(last) = last.and_then(|at| self.jobs.get_mut(&self.searching.remove(at)?)) {
+            last.searches = NodeSearches::default();
+        }
+        self.searching.push_back(key);
+        let mut job = known.unwrap_or_else(|| {
+            let nodes = &mut self.view.nodes;
+            Box::new(FleetJobView {
+                key,
+                spread: ReplicaSpread::new(self.state, nodes, request.id, request.spec),
+                suitable: self.view.suitable.get(self.state, nodes, request),
+                searches: NodeSearches::default(),
+                needs_address: request.spec.cluster_task().is_some(),
+            })
+        });
+        job.spread.avoid_placed(&self.avoided);
+        job
+    }
+
+    /// Forgets where this pass has counted the replicas of the current job.
+    pub(super) fn forget_job(&mut self, request: &PlacementRequest<'s>) {
+        self.current.take_if(|job| job.key.0 == request.id);
+        self.avoided.remove(request.id);
+    }
+
+    pub(super) fn find(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> Option<NodeIndex> {
+        let accepts = |name: &NodeName| {
+            let at = self.view.nodes.find(name)?;
+            (job.suitable.contains(at) && self.refusal(job, request, at).is_none()).then_some(at)
+        };
+        if let Some(only) = request.only_node(self.state) {
+            return accepts(only);
+        }
+        let wishes =
+            [request.move_target(), request.volume_node(self.state), request.prepared.chosen];
+        wishes.into_iter().flatten().find_map(accepts).or_else(|| self.best_node(job, request))
+    }
+
+    /// Why no node takes a replica.
+    pub(crate) fn refusals(&mut self, request: &PlacementRequest<'s>) -> NodeRefusals {
+        if let Some(block) = self.accounts.placement_block(request) {
+            return NodeRefusals::only(NodeRefusal::Project(block));
+        }
+        let (job, left) = self.begin_search(request);
+        let why = |name: &NodeName| {
+            let at = self.view.nodes.find(name)?;
+            refusal::kind_refusal(self.state, request, &self.view.nodes[at])
+                .or_else(|| self.refusal(&job, request, at))
+        };
+        let mut refusals = job.suitable.refusals.clone();
+        if let Some(node) = request.node {
+            refusals = why(node).map_or(refusals, NodeRefusals::only);
+        } else if let Some(home) = request.home(self.state) {
+            refusals = NodeRefusals::only(NodeRefusal::Data {
+                node: home.clone(),
+                why: why(home).map(Box::new),
+            });
+        } else {
+            refusals.add_all(job.suitable.iter().filter_map(|at| self.refusal(&job, request, at)));
+        }
+        self.end_search(request, job, left);
+        refusals
+    }
+
+    /// Why a suitable node can't take a replica now. If capacity is being freed there for others,
+    /// it has to fit beside them as well, and not on the ports and devices that they will have.
+    pub(super) fn refusal(
+        &self,
+        job: &FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+    ) -> Option<NodeRefusal> {
+        self.refusal_with(job, request, at, &self.view.uses[at])
+            .or_else(|| self.refusal_with(job, request, at, &self.now_and_later(at)?))
+    }
+
+    /// Why a suitable node could not take a replica if this were its use.
+    fn refusal_with(
+        &self,
+        job: &FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+        used: &NodeUse,
+    ) -> Option<NodeRefusal> {
+        let node = &self.view.nodes[at];
+        refusal::size_refusal(job.spread.size, node)
+            .or_else(|| job.needs_address.then(|| refusal::address_refusal(self.state, node))?)
+            .or_else(|| refusal::usage_refusal(request, at, node, used, &job.spread))
+    }
+
+    pub(super) fn fits(
+        &self,
+        job: &FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+        used: &NodeUse,
+    ) -> bool {
+        job.suitable.contains(at) && self.refusal_with(job, request, at, used).is_none()
+    }
+
+    /// The projected use of a node, with the ports and devices that are in use now.
+    fn now_and_later(&self, at: NodeIndex) -> Option<NodeUse> {
+        let (mut both, now) = (self.projected.get(&at)?.clone(), &self.view.uses[at]);
+        both.ports.extend(now.ports.iter().copied());
+        both.gpus.raise_to(&now.gpus);
+        Some(both)
     }
 
     /// Chooses ports and GPUs on the node, and reserves everything.
     fn reserve_on(
         &mut self,
+        job: &mut FleetJobView<'s>,
         request: &PlacementRequest<'s>,
-        node: &'s Node,
-    ) -> Result<Placement, NodeRefusals> {
-        let used = self.uses.entry(&node.name).or_default();
-        let mut taken = used.clone();
-        if let Some(later) = self.projected.get(&node.name) {
-            taken.ports.extend(later.ports.iter().copied());
-            taken.gpus.extend(later.gpus.iter().copied());
-        }
-        let ports = choose_ports(request, node, &taken).map_err(NodeRefusals::only)?;
-        let gpus = free_gpus(request, node, &taken);
-        let later = self.projected.get_mut(&node.name);
-        for used in std::iter::once(used).chain(later) {
-            used.resources = used.resources.plus(request.spec.reserved());
-            used.unreserved += u32::from(request.spec.reserved().memory == 0);
-            let ports = ports.iter().zip(request.spec.ports());
-            used.ports.extend(ports.map(|(number, port)| (*number, port.protocol)));
-            used.gpus.extend(gpus.iter().copied());
+        at: NodeIndex,
+    ) -> Option<Placement> {
+        let (node, size, both) = (&self.view.nodes[at], job.spread.size, self.now_and_later(at));
+        let taken = both.as_ref().unwrap_or(&self.view.uses[at]);
+        let ports = choose_ports(request, node, taken).ok()?;
+        let scorer = job.searches.gpus.as_mut().filter(|_| size.gpu_milli > 0);
+        let gpus = scorer
+            .and_then(|scorer| Some(vec![scorer.choose(&self.view, at).device? as u32]))
+            .filter(|gpus| taken.gpus.fits(gpus, size))
+            .unwrap_or_else(|| tightest_devices(node.resources.gpu, &taken.gpus, size));
+        let node = node.name.clone();
+        self.change_use(at, |used| add_replica(request, &ports, &gpus, used));
+        if let Some(later) = self.projected.get_mut(&at) {
+            add_replica(request, &ports, &gpus, later);
         }
         self.accounts.place(request);
         if let Some(group) = request.group() {
-            self.group_nodes.insert(group, &node.name);
+            self.group_nodes.insert(group, node.clone());
         }
-        if let Some(view) = self.jobs.get_mut(&request.equivalence_key(self.state)) {
-            view.replica_spread.add(node);
-        }
-        Ok(Placement {
+        self.count_replica(job, request, at);
+        Some(Placement {
             job: request.id.clone(),
             version: request.version,
             index: request.index,
-            node: node.name.clone(),
+            node,
             ports,
             gpus,
             previous: request.previous.map(|previous| previous.id),
             step: request.step,
         })
     }
+
+    pub(super) fn count_replica(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+    ) {
+        job.spread.add(at);
+        if job.spread.avoids_jobs() {
+            self.avoided.entry(request.id).or_default().push(at);
+        }
+    }
+
+    pub(super) fn change_use(&mut self, at: NodeIndex, change: impl FnOnce(&mut NodeUse)) {
+        self.record_change(at);
+        self.view.change_use(at, change);
+    }
+
+    pub(super) fn set_projected(&mut self, at: NodeIndex, used: NodeUse) {
+        self.record_change(at);
+        self.projected.insert(at, used);
+    }
+
+    fn record_change(&mut self, at: NodeIndex) {
+        self.changes.push(at);
+        if let Some(undo) = &mut self.undo {
+            undo.nodes.push((at, self.view.uses[at].clone(), self.projected.get(&at).cloned()));
+        }
+    }
 }
 
-/// Chooses free GPUs, as many as the job needs.
-pub(super) fn free_gpus(request: &PlacementRequest<'_>, node: &Node, used: &NodeUse) -> Vec<u32> {
-    (0..node.resources.gpu)
-        .filter(|gpu| !used.gpus.contains(gpu))
-        .take(request.spec.reserved().gpu as usize)
-        .collect()
-}
-
-/// Why a node can't take a replica now.
-pub(super) fn refusal_now(
-    state: &State,
+pub(super) fn add_replica(
     request: &PlacementRequest<'_>,
-    node: &Node,
-    used: &NodeUse,
-    replica_spread: &ReplicaSpread<'_>,
-) -> Option<NodeRefusal> {
-    refusal::static_refusal(state, request, node)
-        .or_else(|| refusal::usage_refusal(request, node, used, replica_spread))
-        .or_else(|| choose_ports(request, node, used).err())
-}
-
-/// Why a node on which capacity is being freed for other replicas can't take this one: it has to
-/// fit beside them as well, and not on the devices that they will have.
-fn projected_refusal(
-    request: &PlacementRequest<'_>,
-    node: &Node,
-    used: &NodeUse,
-    later: &NodeUse,
-    replica_spread: &ReplicaSpread<'_>,
-) -> Option<NodeRefusal> {
-    let wanted = request.spec.reserved().gpu as usize;
-    let free = |gpu: &u32| !used.gpus.contains(gpu) && !later.gpus.contains(gpu);
-    let resource = ResourceKind::Gpu;
-    let lacks = wanted > 0 && (0..node.resources.gpu).filter(free).count() < wanted;
-    refusal::usage_refusal(request, node, later, replica_spread)
-        .or(lacks.then_some(NodeRefusal::NoCapacity { resource }))
-}
-
-/// Whether there may be too few free ports. Ports outside the range count as well, which errs on
-/// the safe side.
-fn ports_are_tight(request: &PlacementRequest<'_>, node: &Node, used: &NodeUse) -> bool {
-    let (first, last) = node.port_range;
-    let range = usize::from(last.saturating_sub(first)) + 1;
-    let chosen = request.spec.ports().filter(|port| port.host.is_none()).count();
-    chosen > 0 && used.ports.len() + request.spec.ports().count() > range
+    ports: &[u16],
+    gpus: &[u32],
+    used: &mut NodeUse,
+) {
+    let size = request.spec.reserved();
+    used.resources = used.resources.plus(size);
+    used.unreserved += u32::from(size.memory == 0);
+    let ports = ports.iter().zip(request.spec.ports());
+    used.ports.extend(ports.map(|(number, port)| (*number, port.protocol)));
+    used.gpus.reserve(gpus, size);
 }
 
 /// Differs for each replica and attempt, and is the same for the same state.
@@ -378,11 +408,16 @@ impl<'s> PlacementRequest<'s> {
             let size = self.spec.reserved();
             (
                 step,
-                [size.cpu_milli, size.memory, size.disk, u64::from(size.gpu)],
+                [size.cpu_milli, size.memory, size.disk, size.gpu_total_milli()],
                 self.is_budgeted(state),
             )
         });
         (self.id, self.version, step)
+    }
+
+    /// The only node that it can have, if it is bound to one.
+    pub(super) fn only_node(&self, state: &'s State) -> Option<&'s NodeName> {
+        self.node.or_else(|| self.home(state))
     }
 
     /// Whether it is a step under a budget. Runs of one workflow differ in that by their parents.

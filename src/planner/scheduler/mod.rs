@@ -1,146 +1,38 @@
 //! The scheduler: finds the best node for a replica, or explains why there is none.
 //!
 //! `refusal` filters nodes, `score` ranks them. Start at `fleet` for how a node is chosen, at
-//! `explain` for why none is.
+//! `explain` for why none is, at `view` for what is kept between passes.
 
 mod accounts;
 mod explain;
 mod fleet;
+mod fragmentation;
+mod gang;
+mod gpus;
+mod node_table;
+mod occupants;
 mod ports;
 mod preempt;
+mod ranking;
 pub mod rebalance;
 mod refusal;
+mod request;
+mod reserve;
 mod score;
+mod spread;
 mod suitable;
+mod victim_ranking;
 mod victims;
+mod view;
 
 pub use self::accounts::share;
 pub use self::explain::{PlacementExplanation, explain, explain_replica};
 pub(super) use self::fleet::Fleet;
 pub(super) use self::preempt::PendingCapacity;
 pub use self::refusal::{NodeRefusal, NodeRefusals, refusal_when_empty};
-use crate::model::allocation::{AllocStatus, Allocation, Desired, Move};
-use crate::model::job::{JobKind, JobSpec};
-use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
-use crate::model::time::Timestamp;
-use crate::state::State;
-
-/// A replica to place.
-#[derive(Debug, Clone)]
-pub(crate) struct PlacementRequest<'s> {
-    pub(crate) id: &'s JobId,
-    pub(crate) version: u64,
-    pub(crate) spec: &'s JobSpec,
-    pub(crate) index: u32,
-    /// The node of a system job's replica.
-    pub(crate) node: Option<&'s NodeName>,
-    /// The previous allocation of the replica. If it has not ended, this is its replacement: its
-    /// resources count as free, and its node is avoided if it is being moved.
-    pub(crate) previous: Option<&'s Allocation>,
-    /// The last replacement, if it failed, possibly because of its node.
-    pub(crate) failed: Option<&'s Allocation>,
-    /// The last attempt, if an agent refused it.
-    pub(crate) refused: Option<&'s Allocation>,
-    /// Where its images are.
-    pub(crate) prepared: PreparedNodes<'s>,
-    /// The time of the request.
-    pub(crate) now: Timestamp,
-    /// Workflows: step and cell of the run, whose number is `index`.
-    pub(crate) step: Option<(u16, u32)>,
-}
-
-/// Job, version, and step with its resources and whether it has a budget: replicas with the same
-/// key fit on the same nodes.
-pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4], bool)>);
-
-/// Nodes that were asked to fetch the images of a replica.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct PreparedNodes<'s> {
-    /// The one that was chosen.
-    pub(crate) chosen: Option<&'s NodeName>,
-    /// One that could not fetch them.
-    pub(crate) failed: Option<&'s NodeName>,
-}
-
-impl<'s> PlacementRequest<'s> {
-    /// The running allocation that it replaces.
-    pub(crate) fn replaced(&self) -> Option<&'s Allocation> {
-        self.previous.filter(|previous| !previous.ended())
-    }
-
-    /// Whether the previous allocation has to leave its node.
-    pub(crate) fn must_leave_node(&self, state: &State) -> bool {
-        let drained =
-            |alloc: &Allocation| state.node(&alloc.node).is_some_and(|node| node.drain.is_some());
-        self.avoid().is_some() || self.replaced().is_some_and(drained)
-    }
-
-    /// The node that the previous allocation has to leave.
-    fn avoid(&self) -> Option<&'s NodeName> {
-        self.replaced().filter(|alloc| alloc.is_moving(self.now)).map(|alloc| &alloc.node)
-    }
-
-    /// The move of the previous allocation, if it is or was being moved.
-    fn previous_move(&self) -> Option<&'s Move> {
-        let previous = self.previous?;
-        let moving = previous.moving.as_ref()?;
-        let for_that = previous.desired == Desired::Stop(moving.reason);
-        (for_that || (!previous.ended() && previous.is_moving(self.now))).then_some(moving)
-    }
-
-    /// The node that was chosen for the move.
-    fn move_target(&self) -> Option<&'s NodeName> {
-        self.previous_move()?.to.as_ref()
-    }
-
-    /// Whether the previous allocation failed on this node, or had to leave it.
-    fn is_penalized(&self, node: &NodeName) -> bool {
-        if self.failed.is_some_and(|failed| failed.node == *node)
-            || self.prepared.failed == Some(node)
-        {
-            return true;
-        }
-        self.previous.is_some_and(|last| {
-            last.node == *node
-                && (last.status == AllocStatus::Failed || self.previous_move().is_some())
-        })
-    }
-
-    /// Its job's group.
-    fn group(&self) -> Option<(&'s ProjectName, &'s GroupName)> {
-        Some((&self.id.project, self.spec.placement.together.as_ref()?))
-    }
-
-    /// The node with its data, which is the only possible one.
-    pub(crate) fn home(&self, state: &'s State) -> Option<&'s NodeName> {
-        if !self.spec.has_local_data() || self.spec.kind == JobKind::System {
-            return None;
-        }
-        state.job(self.id)?.homes.get(&self.index)
-    }
-
-    /// The node with its anonymous volumes, which is chosen whenever it can take the replica.
-    fn volume_node(&self, state: &'s State) -> Option<&'s NodeName> {
-        if !self.spec.is_compose() || self.previous_move().is_some() {
-            return None;
-        }
-        // A replica that release 0.2.0 has started has not reported whether it has any.
-        let unknown = self.previous.filter(|previous| {
-            previous.began_at.is_some() && previous.tasks.values().all(|task| task.image.is_none())
-        });
-        state.volume_node(self.id, self.spec, self.index).or(unknown.map(|previous| &previous.node))
-    }
-
-    /// Whether all other replicas of the job would be refused for the same reasons.
-    pub(crate) fn is_interchangeable(&self, state: &'s State) -> bool {
-        // A replacement only differs from an additional replica if there is a limit per node.
-        let placement = &self.spec.placement;
-        let is_limited = placement.max_per_node.is_some() || placement.limits_values();
-        let successor = self.replaced().is_some() && is_limited;
-        let anywhere = self.node.is_none() && self.home(state).is_none();
-        anywhere && self.avoid().is_none() && !successor
-    }
-}
+pub(crate) use self::request::{EquivalenceKey, PlacementRequest, PreparedNodes};
+pub(super) use self::reserve::ReservedNodes;
+pub use self::view::FleetView;
 
 #[cfg(test)]
 mod tests;

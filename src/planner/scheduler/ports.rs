@@ -16,6 +16,9 @@ pub(super) fn choose_ports(
     node: &Node,
     used: &NodeUse,
 ) -> Result<Vec<u16>, NodeRefusal> {
+    if request.spec.ports().next().is_none() {
+        return Ok(Vec::new());
+    }
     let mut taken = used.ports.clone();
     let (first, last) = node.port_range;
     let count = u64::from(last.saturating_sub(first)) + 1;
@@ -56,4 +59,24 @@ pub(super) fn choose_ports(
         ports.push(chosen);
     }
     Ok(ports)
+}
+
+/// Why a node does not have the job's ports.
+pub(super) fn port_refusal(
+    request: &PlacementRequest<'_>,
+    node: &Node,
+    used: &NodeUse,
+) -> Option<NodeRefusal> {
+    let mut count = 0;
+    for port in request.spec.ports() {
+        if let Some(fixed) = port.host.filter(|fixed| used.ports.contains(&(*fixed, port.protocol)))
+        {
+            return Some(NodeRefusal::PortTaken { port: fixed });
+        }
+        count += 1;
+    }
+    // Ports outside the range count as well, which errs on the safe side.
+    let (first, last) = node.port_range;
+    let are_tight = used.ports.len() + count > usize::from(last.saturating_sub(first)) + 1;
+    are_tight.then(|| choose_ports(request, node, used).err())?
 }

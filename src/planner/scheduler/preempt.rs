@@ -2,25 +2,27 @@
 //! else reclaims guaranteed capacity that other projects have borrowed, else stops the fewest
 //! allocations of lower priority.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
 
-use super::fleet::{Fleet, free_gpus, refusal_now};
+use super::fleet::{Fleet, FleetJobView, add_replica};
+use super::gpus::tightest_devices;
+use super::node_table::NodeIndex;
 use super::ports::choose_ports;
-use super::score::ReplicaSpread;
 use super::victims::{VictimSearch, VictimSet};
-use super::{NodeRefusal, NodeRefusals, PlacementRequest, refusal};
+use super::{NodeRefusal, NodeRefusals, PlacementRequest};
 use crate::limits::PREEMPTIONS_PER_PASS_MAX;
 use crate::model::allocation::{Allocation, StopReason};
-use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::Node;
-use crate::model::time::Timestamp;
+use crate::model::resources::Resources;
 use crate::state::projects::PlacementBlock;
 use crate::state::{NodeUse, State};
 
+/// A preemption for a quota or guarantee reads whole projects, and counts as this many.
+const QUOTA_PREEMPTION_WORK: usize = 16;
 /// Maximum number of nodes that are compared when borrowed capacity is reclaimed. Internal.
 const RECLAIM_NODES_MAX: usize = 16;
 
@@ -42,12 +44,12 @@ impl PendingCapacity {
 /// Data that a pass keeps; created when needed.
 #[derive(Default)]
 pub(super) struct PreemptionCache<'s> {
-    lowest_priority: Option<u8>,
     /// Allocations that are being stopped, by node.
-    stopping: Option<BTreeMap<&'s NodeName, Vec<&'s Allocation>>>,
+    stopping: Option<BTreeMap<NodeIndex, Vec<&'s Allocation>>>,
     /// Allocations that this pass preempts.
-    victims: BTreeSet<AllocId>,
-    preemptions: usize,
+    pub(super) victims: BTreeSet<AllocId>,
+    /// The number of its preemptions, weighted.
+    pub(super) work: usize,
     /// Jobs with allocations: the lowest priority first, then the one with the youngest.
     jobs_by_priority: Option<Rc<[&'s JobId]>>,
 }
@@ -61,37 +63,17 @@ fn jobs_by_priority(state: &State) -> Rc<[&JobId]> {
     ranked.into_iter().map(|(.., id)| id).collect()
 }
 
-fn is_stopping(alloc: &Allocation) -> bool {
-    !alloc.ended() && !alloc.is_active()
+/// The nodes on which enough capacity for a job may be being freed.
+pub(super) struct FreedNodes {
+    candidates: BTreeSet<NodeIndex>,
+    /// How many of the fleet's changes are included.
+    seen: usize,
 }
 
-fn stopping_by_node(state: &State) -> BTreeMap<&NodeName, Vec<&Allocation>> {
-    let mut leaving: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for alloc in state.allocs().filter(|alloc| is_stopping(alloc)) {
-        leaving.entry(&alloc.node).or_default().push(&**alloc);
-    }
-    leaving
-}
-
-/// The node on which other jobs are freeing enough capacity for `request`. The job's own
-/// allocations don't count, since they may have been preempted themselves.
-pub(super) fn being_freed(
-    state: &State,
-    request: &PlacementRequest<'_>,
-    replica_spread: &ReplicaSpread<'_>,
-) -> Option<NodeName> {
-    for (name, allocs) in stopping_by_node(state) {
-        let node = state.node(name)?;
-        let mut used = state.node_use(name);
-        allocs
-            .iter()
-            .filter(|alloc| alloc.job != *request.id)
-            .for_each(|alloc| used.release(alloc));
-        if refusal_now(state, request, node, &used, replica_spread).is_none() {
-            return Some(name.clone());
-        }
-    }
-    None
+/// Adds a replica that will be placed later, with the ports and devices that it may get.
+pub(super) fn add_expected(request: &PlacementRequest<'_>, node: &Node, used: &mut NodeUse) {
+    let gpus = tightest_devices(node.resources.gpu, &used.gpus, request.spec.reserved());
+    add_replica(request, &choose_ports(request, node, used).unwrap_or_default(), &gpus, used);
 }
 
 impl<'s> Fleet<'s> {
@@ -100,33 +82,44 @@ impl<'s> Fleet<'s> {
         &mut self,
         request: &PlacementRequest<'s>,
     ) -> Option<PendingCapacity> {
-        let state = self.state;
+        self.load_stopping();
         let limited = match self.accounts.placement_block(request) {
             Some(PlacementBlock::State(..)) => return None,
             Some(PlacementBlock::Quota { .. }) => self.quota_victims(request, &[]).map(|_| true)?,
             None => false,
         };
-        let view = self.view(request);
-        let left =
-            request.replaced().filter(|previous| view.replica_spread.remove(state, previous));
-        let free = limited.then(|| self.find(request).ok()).flatten();
-        let free =
-            free.map(|node| PendingCapacity { node: node.name.clone(), victims: Vec::new() });
-        let pending =
-            free.or_else(|| self.find_being_freed(request)).or_else(|| self.preempt(request));
-        let pending = pending.and_then(|mut pending| {
+        self.with_job(request, |fleet, job| {
+            let free = limited.then(|| fleet.find(job, request)).flatten();
+            let free = free.or_else(|| fleet.find_being_freed(job, request));
+            let (at, mut victims) =
+                free.map(|at| (at, Vec::new())).or_else(|| fleet.preempt(job, request))?;
             if limited {
-                pending.victims.extend(self.quota_victims(request, &pending.victims)?);
+                victims.extend(fleet.quota_victims(request, &victims)?);
             }
-            Some(pending)
-        });
-        match &pending {
-            Some(pending) => self.reserve_pending(request, pending)?,
-            None => left
-                .into_iter()
-                .for_each(|left| self.view(request).replica_spread.restore(state, left)),
+            if !victims.is_empty() {
+                let is_slow = limited || fleet.accounts.fits_guarantee(request);
+                fleet.preemption.work += if is_slow { QUOTA_PREEMPTION_WORK } else { 1 };
+            }
+            fleet.count_replica(job, request, at);
+            fleet.reserve_pending(request, at, &victims);
+            Some(PendingCapacity { node: fleet.view.nodes[at].name.clone(), victims })
+        })
+    }
+
+    /// Precedes all that looks at the projected use of nodes or projects.
+    pub(super) fn load_stopping(&mut self) {
+        if self.preemption.stopping.is_some() {
+            return;
         }
-        pending
+        let (state, by_node) = (self.state, self.preemption.stopping.insert(BTreeMap::new()));
+        let allocs: Vec<_> =
+            self.view.stopping(state).iter().filter_map(|id| state.alloc(*id)).collect();
+        for alloc in allocs {
+            self.accounts.add_stopping(alloc);
+            if let Some(at) = self.view.nodes.find(&alloc.node) {
+                by_node.entry(at).or_default().push(alloc);
+            }
+        }
     }
 
     /// The further allocations that have to stop, so that the maximum of its project allows a
@@ -136,9 +129,9 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         chosen: &[AllocId],
     ) -> Option<Vec<AllocId>> {
-        let victims = self
-            .accounts
-            .quota_victims(request, chosen, |id| self.preemption.victims.contains(&id))?;
+        let has_weaker = self.view.census(self.state).has_priority_below(request.spec.priority);
+        let is_taken = |id| self.preemption.victims.contains(&id);
+        let victims = self.accounts.quota_victims(request, chosen, has_weaker, is_taken)?;
         (victims.is_empty() || self.may_preempt(request)).then_some(victims)
     }
 
@@ -146,128 +139,87 @@ impl<'s> Fleet<'s> {
     fn reserve_pending(
         &mut self,
         request: &PlacementRequest<'s>,
-        pending: &PendingCapacity,
-    ) -> Option<()> {
+        at: NodeIndex,
+        victims: &[AllocId],
+    ) {
         let state = self.state;
-        let node = state.node(&pending.node)?;
-        self.view(request).replica_spread.add(node);
-        let victims = pending.victims.iter().filter_map(|id| state.alloc(*id));
-        let victims: Vec<&Allocation> = victims.map(|alloc| &**alloc).collect();
-        for alloc in &victims {
-            let mut used = self.projected_use(&alloc.node);
+        let allocs: Vec<_> = victims.iter().filter_map(|id| Some(&**state.alloc(*id)?)).collect();
+        for alloc in &allocs {
+            let Some(at) = self.view.nodes.find(&alloc.node) else { continue };
+            let mut used = self.projected_use(at).into_owned();
             used.release(alloc);
-            self.projected.insert(&alloc.node, used);
+            self.set_projected(at, used);
         }
-        let mut used = self.projected_use(&node.name);
-        used.resources = used.resources.plus(request.spec.reserved());
-        used.gpus.extend(free_gpus(request, node, &used));
-        if let Ok(ports) = choose_ports(request, node, &used) {
-            let ports = ports.iter().zip(request.spec.ports());
-            used.ports.extend(ports.map(|(number, port)| (*number, port.protocol)));
-        }
-        self.projected.insert(&node.name, used);
-        self.accounts.reserve(request, &victims);
-        self.preemption.victims.extend(pending.victims.iter().copied());
-        self.preemption.preemptions += usize::from(!pending.victims.is_empty());
-        Some(())
-    }
-
-    /// Reserves a node for a replica that is overdue since `due`: one where it fits once the runs
-    /// that began before that have ended. Other replicas only get the capacity that it will not
-    /// need.
-    pub(crate) fn reserve_node(
-        &mut self,
-        request: &PlacementRequest<'s>,
-        due: Timestamp,
-    ) -> Option<NodeName> {
-        let state = self.state;
-        if self.accounts.placement_block(request).is_some() {
-            return None;
-        }
-        let ends = |alloc: &&Arc<Allocation>| {
-            let is_run = |spec: &Arc<JobSpec>| matches!(spec.kind, JobKind::Batch { .. });
-            alloc.is_active() && alloc.created_at < due && state.spec_of(alloc).is_some_and(is_run)
-        };
-        let mut best: Option<(usize, &'s Node, NodeUse)> = None;
-        for node in self.nodes_for(request) {
-            let mut then = self.projected_use(&node.name);
-            let runs = state.allocs_on(&node.name).filter(ends);
-            let runs = runs.filter(|alloc| !self.preemption.victims.contains(&alloc.id));
-            let count = runs.inspect(|alloc| then.release(alloc)).count();
-            if best.as_ref().is_none_or(|(fewest, ..)| count < *fewest)
-                && self.fits(request, node, &then)
-            {
-                best = Some((count, node, then));
-            }
-        }
-        let (_, node, then) = best?;
-        let mut used = self.projected_use(&node.name);
-        let then = then.resources.plus(request.spec.reserved());
-        // The larger of both, in each resource.
-        used.resources = used.resources.plus(then.minus(used.resources));
-        self.projected.insert(&node.name, used);
-        Some(node.name.clone())
+        let mut used = self.projected_use(at).into_owned();
+        add_expected(request, &self.view.nodes[at], &mut used);
+        self.set_projected(at, used);
+        self.accounts.reserve(request, &allocs);
+        self.preemption.victims.extend(victims);
     }
 
     /// The reserved resources of a node after all allocations that are being stopped have ended.
-    fn projected_use(&mut self, name: &NodeName) -> NodeUse {
-        if let Some(later) = self.projected.get(name) {
-            return later.clone();
+    pub(super) fn projected_use(&self, at: NodeIndex) -> Cow<'_, NodeUse> {
+        if let Some(later) = self.projected.get(&at) {
+            return Cow::Borrowed(later);
         }
-        let state = self.state;
-        let mut used = match self.uses.get(name) {
-            Some(used) => used.clone(),
-            None => state.node_use(name),
-        };
-        let leaving = self.preemption.stopping.get_or_insert_with(|| stopping_by_node(state));
-        leaving.get(name).into_iter().flatten().for_each(|alloc| used.release(alloc));
+        let mut used = Cow::Borrowed(&self.view.uses[at]);
+        self.stopping_on(at).iter().for_each(|alloc| used.to_mut().release(alloc));
         used
     }
 
+    fn stopping_on(&self, at: NodeIndex) -> &[&'s Allocation] {
+        self.preemption
+            .stopping
+            .as_ref()
+            .and_then(|by_node| by_node.get(&at))
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// What a replica lacks on a node, by its projected use.
+    pub(super) fn missing(&self, job: &FleetJobView<'s>, at: NodeIndex) -> Resources {
+        job.spread.size.minus(self.view.nodes[at].resources.minus(self.projected_use(at).resources))
+    }
+
     /// The nodes to examine: all that match the job, or the only possible one.
-    fn nodes_for(&self, request: &PlacementRequest<'s>) -> Vec<&'s Node> {
-        if let Some(only) = request.node.or_else(|| request.home(self.state)) {
-            let node = self.state.node(only).map(|node| &**node);
-            return node
-                .filter(|node| refusal::static_refusal(self.state, request, node).is_none())
-                .into_iter()
-                .collect();
+    pub(super) fn nodes_for(
+        &self,
+        job: &FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> Vec<NodeIndex> {
+        match request.only_node(self.state) {
+            Some(only) => self.view.nodes.find(only).into_iter().collect(),
+            None => job.suitable.iter().collect(),
         }
-        let view = self.jobs.get(&request.equivalence_key(self.state));
-        let groups = view.into_iter().flat_map(|view| &self.suitable[view.suitable].groups);
-        let mut nodes: Vec<_> = groups.flat_map(|group| group.nodes.iter().copied()).collect();
-        nodes.sort_by_key(|node| &node.name);
-        nodes
     }
 
-    fn find_being_freed(&mut self, request: &PlacementRequest<'s>) -> Option<PendingCapacity> {
-        let state = self.state;
-        let leaving = self.preemption.stopping.get_or_insert_with(|| stopping_by_node(state));
-        if leaving.is_empty() && self.projected.is_empty() {
-            return None;
+    fn find_being_freed(
+        &self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> Option<NodeIndex> {
+        let will_fit = |job: &FleetJobView<'s>, at: NodeIndex| {
+            (self.projected.contains_key(&at) || !self.stopping_on(at).is_empty())
+                && self.fits(job, request, at, &self.projected_use(at))
+        };
+        if let Some(only) = request.only_node(self.state) {
+            return self.view.nodes.find(only).filter(|at| will_fit(job, *at));
         }
-        for node in self.nodes_for(request) {
-            let known = self.projected.contains_key(&node.name)
-                || self
-                    .preemption
-                    .stopping
-                    .as_ref()
-                    .is_some_and(|known| known.contains_key(&node.name));
-            if !known {
-                continue;
+        let mut candidates = match job.searches.freed.take() {
+            Some(FreedNodes { mut candidates, seen }) => {
+                candidates.extend(&self.changes[seen..]);
+                candidates
             }
-            let used = self.projected_use(&node.name);
-            if self.fits(request, node, &used) {
-                return Some(PendingCapacity { node: node.name.clone(), victims: Vec::new() });
+            None => {
+                let stopping = self.preemption.stopping.iter().flat_map(BTreeMap::keys);
+                stopping.chain(self.projected.keys()).copied().collect()
             }
+        };
+        while candidates.first().is_some_and(|at| !will_fit(job, *at)) {
+            candidates.pop_first();
         }
-        None
-    }
-
-    fn fits(&self, request: &PlacementRequest<'s>, node: &Node, used: &NodeUse) -> bool {
-        self.jobs.get(&request.equivalence_key(self.state)).is_some_and(|view| {
-            refusal_now(self.state, request, node, used, &view.replica_spread).is_none()
-        })
+        let found = candidates.first().copied();
+        job.searches.freed = Some(FreedNodes { candidates, seen: self.changes.len() });
+        found
     }
 
     fn may_preempt(&self, request: &PlacementRequest<'s>) -> bool {
@@ -277,52 +229,35 @@ impl<'s> Fleet<'s> {
             .and_then(|previous| previous.moving.as_ref())
             .filter(|moving| !moving.has_expired(request.now))
             .is_some_and(|moving| matches!(moving.reason, StopReason::Rebalanced));
-        !optional && self.preemption.preemptions < PREEMPTIONS_PER_PASS_MAX
+        let work = self.undo.as_ref().map_or(self.preemption.work, |undo| undo.preemption_work);
+        !optional && work < PREEMPTIONS_PER_PASS_MAX
     }
 
-    fn preempt(&mut self, request: &PlacementRequest<'s>) -> Option<PendingCapacity> {
-        self.may_preempt(request)
-            .then(|| self.reclaim(request).or_else(|| self.preempt_by_priority(request)))
-            .flatten()
-    }
-
-    /// The nodes on which a replica fits without the allocations that it outranks.
-    fn preemption_candidates(
+    fn preempt(
         &mut self,
+        job: &mut FleetJobView<'s>,
         request: &PlacementRequest<'s>,
-    ) -> Vec<(&'s Node, VictimSearch)> {
-        let (state, mut chances) = (self.state, Vec::new());
-        for node in self.nodes_for(request) {
-            let weaker: Vec<_> = state
-                .allocs_on(&node.name)
-                .filter(|alloc| alloc.is_active() && !self.preemption.victims.contains(&alloc.id))
-                .map(|alloc| (state.priority_of(alloc), &**alloc))
-                .filter(|(priority, alloc)| {
-                    *priority < request.spec.priority && self.accounts.outranks(request, alloc)
-                })
-                .collect();
-            if weaker.is_empty() {
-                continue;
-            }
-            let used = self.projected_use(&node.name);
-            let mut empty = used.clone();
-            weaker.iter().for_each(|(_, alloc)| empty.release(alloc));
-            if self.fits(request, node, &empty) {
-                chances.push((node, VictimSearch::new(request, node, &used, &weaker)));
-            }
-        }
-        chances
+    ) -> Option<(NodeIndex, Vec<AllocId>)> {
+        self.may_preempt(request)
+            .then(|| self.reclaim(job, request).or_else(|| self.preempt_by_priority(job, request)))
+            .flatten()
     }
 
     /// Reclaims for a guarantee the capacity that other projects have borrowed: the least important
     /// and youngest allocations first.
-    fn reclaim(&mut self, request: &PlacementRequest<'s>) -> Option<PendingCapacity> {
+    fn reclaim(
+        &mut self,
+        job: &FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> Option<(NodeIndex, Vec<AllocId>)> {
         if !self.accounts.fits_guarantee(request) {
             return None;
         }
         let state = self.state;
-        let mut left: BTreeMap<_, _> =
-            self.nodes_for(request).into_iter().map(|node| (&node.name, node)).collect();
+        let is_large =
+            |at: &NodeIndex| self.view.nodes[*at].resources.lacks(job.spread.size).is_none();
+        let mut left: BTreeSet<_> =
+            self.nodes_for(job, request).into_iter().filter(is_large).collect();
         let jobs =
             self.preemption.jobs_by_priority.get_or_insert_with(|| jobs_by_priority(state)).clone();
         let mut verdicts = Vec::new();
@@ -330,18 +265,18 @@ impl<'s> Fleet<'s> {
             if left.is_empty() || verdicts.len() == RECLAIM_NODES_MAX {
                 break;
             }
-            if left.contains_key(&alloc.node)
+            if let Some(at) = self.view.nodes.find(&alloc.node).filter(|at| left.contains(at))
                 && self.may_reclaim(request, alloc)
-                && let Some(node) = left.remove(&alloc.node)
             {
-                verdicts.extend(self.reclaim_on(request, node).map(|verdict| (verdict, node)));
+                left.remove(&at);
+                verdicts.extend(self.reclaim_on(job, request, at).map(|verdict| (verdict, at)));
             }
         }
-        let (verdict, node) = verdicts.into_iter().min_by(|(one, _), (other, _)| {
+        let (verdict, at) = verdicts.into_iter().min_by(|(one, _), (other, _)| {
             (&one.priorities, Reverse(&one.victims))
                 .cmp(&(&other.priorities, Reverse(&other.victims)))
         })?;
-        Some(PendingCapacity { node: node.name.clone(), victims: verdict.victims })
+        Some((at, verdict.victims))
     }
 
     fn may_reclaim(&mut self, request: &PlacementRequest<'s>, alloc: &'s Allocation) -> bool {
@@ -354,50 +289,28 @@ impl<'s> Fleet<'s> {
 
     /// The allocations to preempt on a node for a guarantee. Examines no further projects once they
     /// are enough.
-    fn reclaim_on(&mut self, request: &PlacementRequest<'s>, node: &'s Node) -> Option<VictimSet> {
+    fn reclaim_on(
+        &mut self,
+        job: &FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+    ) -> Option<VictimSet> {
         let state = self.state;
+        let node = state.node(&self.view.nodes[at].name)?;
         let all = state.allocs_on(&node.name).map(|alloc| (state.priority_of(alloc), &**alloc));
         let mut all: Vec<_> = all.collect();
         all.sort_unstable_by_key(|(priority, alloc)| (*priority, Reverse(alloc.id)));
-        let used = self.projected_use(&node.name);
+        let used = self.projected_use(at).into_owned();
         let (mut then, mut borrowed) = (used.clone(), Vec::new());
         for (priority, alloc) in all {
             if self.may_reclaim(request, alloc) {
                 then.release(alloc);
                 borrowed.push((priority, alloc));
-                if self.fits(request, node, &then) {
+                if self.fits(job, request, at, &then) {
                     return Some(VictimSearch::new(request, node, &used, &borrowed).greedy());
                 }
             }
         }
         None
-    }
-
-    /// Preempts the fewest allocations of lower priority.
-    fn preempt_by_priority(&mut self, request: &PlacementRequest<'s>) -> Option<PendingCapacity> {
-        let (state, priority) = (self.state, request.spec.priority);
-        let all = || state.jobs().map(|(_, job)| job.spec().priority).min().unwrap_or(u8::MAX);
-        if *self.preemption.lowest_priority.get_or_insert_with(all) >= priority {
-            return None;
-        }
-        let chances = self.preemption_candidates(request);
-        let chances =
-            chances.into_iter().map(|(node, search)| (search.min_victims(), node, search));
-        let mut chances: Vec<_> = chances.collect();
-        chances.sort_by_key(|(at_least, node, _)| (*at_least, &node.name));
-        let mut best: Option<(VictimSet, &'s Node)> = None;
-        for (at_least, node, search) in chances {
-            let max_victims = best.as_ref().map_or(usize::MAX, |(known, _)| known.victims.len());
-            if at_least > max_victims {
-                break;
-            }
-            if let Some(found) = search.run(max_victims)
-                && best.as_ref().is_none_or(|(known, _)| found.key() < known.key())
-            {
-                best = Some((found, node));
-            }
-        }
-        let (verdict, node) = best?;
-        Some(PendingCapacity { node: node.name.clone(), victims: verdict.victims })
     }
 }

@@ -8,12 +8,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::gpus::tightest_devices;
 use super::{refusal, score};
 use crate::limits::REBALANCE_MOVES_MAX;
 use crate::model::allocation::{Allocation, StopReason};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::Node;
+use crate::model::placement::AvoidRule;
 use crate::model::time::Timestamp;
 use crate::state::{AllocMove, Job, NodeUse, State};
 
@@ -105,6 +107,8 @@ struct CandidateNode<'s> {
     /// The score of the preferences in thousandths.
     preference: i64,
     members: i64,
+    /// Whether `placement.avoid` forbids further replicas.
+    is_avoided: bool,
 }
 
 /// The gain of a move: first for spread, then for everything else.
@@ -145,6 +149,7 @@ impl<'s> JobReplicas<'s> {
             return None;
         }
         let mut sites: Vec<CandidateNode<'s>> = Vec::new();
+        let avoided = state.avoided_nodes(id);
         let mut site_of = BTreeMap::new();
         for node in state.nodes() {
             if refusal::static_job_refusal(state, spec, node).is_some() {
@@ -153,7 +158,8 @@ impl<'s> JobReplicas<'s> {
             let values = spec.placement.spread.iter().map(|subject| subject.of(node)).collect();
             let preference = (score::preference(spec, node) * 1000.0).round() as i64;
             site_of.insert(&node.name, sites.len());
-            sites.push(CandidateNode { node, values, preference, members: 0 });
+            let is_avoided = avoided.conflict(node).is_some();
+            sites.push(CandidateNode { node, values, preference, members: 0, is_avoided });
         }
         let mut members = Vec::new();
         let mut spread = vec![BTreeMap::new(); spec.placement.spread.len()];
@@ -326,7 +332,16 @@ impl<'s> RebalanceState<'s> {
         let (first, last) = site.node.port_range;
         let range = usize::from(last.saturating_sub(first)) + 1;
         let taken = |host: u16, protocol| used.ports.contains(&(host, protocol));
-        site.node.resources.minus(used.resources).lacks(job_replicas.spec.reserved()).is_none()
+        let meets = |rule: &AvoidRule| {
+            let moved = self.moves.iter().filter(|known| known.job == rule.job);
+            moved.filter_map(|known| self.state.node(&known.to)).any(|other| {
+                other.name == site.node.name
+                    || rule.by.of(other).is_some_and(|value| rule.by.of(site.node) == Some(value))
+            })
+        };
+        refusal::lacking(site.node, used, job_replicas.spec.reserved()).is_none()
+            && !site.is_avoided
+            && !self.state.avoid_rules(job_replicas.id).any(meets)
             && used.ports.len() + job_replicas.spec.ports().count() <= range
             && !job_replicas
                 .spec
@@ -348,6 +363,8 @@ impl<'s> RebalanceState<'s> {
         for uses in [&mut self.during, &mut self.after] {
             let used = uses.entry(&to.name).or_default();
             used.resources = used.resources.plus(member.alloc.reserved);
+            let gpus = tightest_devices(to.resources.gpu, &used.gpus, member.alloc.reserved);
+            used.gpus.reserve(&gpus, member.alloc.reserved);
             let fixed =
                 job_replicas.spec.ports().filter_map(|port| Some((port.host?, port.protocol)));
             used.ports.extend(fixed);

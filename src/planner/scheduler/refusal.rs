@@ -5,12 +5,15 @@ use std::fmt;
 use std::path::Path;
 
 use super::PlacementRequest;
-use super::score::ReplicaSpread;
+use super::gpus::has_devices;
+use super::node_table::NodeIndex;
+use super::ports::port_refusal;
+use super::spread::ReplicaSpread;
 use crate::model::constraint::Constraint;
-use crate::model::job::{JobKind, JobSpec, VolumeSource};
+use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeSpec, NodeState};
-use crate::model::resources::ResourceKind;
+use crate::model::resources::{ResourceKind, Resources};
 use crate::model::time::Timestamp;
 use crate::state::projects::{NodeExclusion, PlacementBlock};
 use crate::state::{NodeUse, State};
@@ -94,6 +97,14 @@ pub enum NodeRefusal {
     },
     /// The job's project may have no further replica.
     Project(PlacementBlock),
+    /// Not all runs of a gang fit.
+    Gang {
+        /// How many would.
+        fitting: usize,
+        runs: usize,
+        /// Why the next one does not.
+        why: NodeRefusals,
+    },
 }
 
 impl NodeRefusal {
@@ -123,6 +134,7 @@ impl NodeRefusal {
             Self::ProjectConstraint { .. } | Self::Reserved { .. } => "project_nodes",
             Self::Project(PlacementBlock::Quota { .. }) => "quota",
             Self::Project(PlacementBlock::State(..)) => "project_state",
+            Self::Gang { .. } => "gang",
         }
     }
 
@@ -154,6 +166,7 @@ impl NodeRefusal {
             Self::Data { .. }
                 | Self::BeingFreed { .. }
                 | Self::ReservedForJob { .. }
+                | Self::Gang { .. }
                 | Self::Project(_)
         )
     }
@@ -185,6 +198,7 @@ impl NodeRefusal {
             | Self::Data { .. }
             | Self::BeingFreed { .. }
             | Self::ReservedForJob { .. }
+            | Self::Gang { .. }
             | Self::Project(_) => self.to_string(),
         }
     }
@@ -228,12 +242,15 @@ impl fmt::Display for NodeRefusal {
             }
             Self::Reserved { project } => write!(f, "reserved for project {project}"),
             Self::Project(block) => write!(f, "{block}"),
+            Self::Gang { fitting, runs, why } => {
+                write!(f, "{fitting} of the gang's {runs} runs fit; {why}")
+            }
         }
     }
 }
 
 /// Refusals, each with the number of nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct NodeRefusals(BTreeMap<NodeRefusal, u32>);
 
 impl NodeRefusals {
@@ -245,6 +262,20 @@ impl NodeRefusals {
     /// Counts a refusal.
     pub fn add(&mut self, refusal: NodeRefusal) {
         *self.0.entry(refusal).or_default() += 1;
+    }
+
+    /// Counts many; consecutive ones are mostly equal.
+    pub(super) fn add_all(&mut self, mut refusals: impl Iterator<Item = NodeRefusal>) {
+        let mut next = refusals.next();
+        while let Some(refusal) = next {
+            let mut count = 1;
+            next = refusals.find(|other| {
+                let is_same = *other == refusal;
+                count += u32::from(is_same);
+                !is_same
+            });
+            *self.0.entry(refusal).or_default() += count;
+        }
     }
 
     /// The refusals with their number of nodes, most frequent first.
@@ -280,6 +311,10 @@ impl fmt::Display for NodeRefusals {
 
 /// Why an otherwise empty node can't take the job.
 pub fn refusal_when_empty(state: &State, spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
+    project_refusal(state, spec, node).or_else(|| refusal_of_job(spec, node))
+}
+
+fn project_refusal(state: &State, spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
     match state.projects().exclusion(&spec.project, node) {
         Some(NodeExclusion::Unmatched(rule)) => {
             Some(NodeRefusal::ProjectConstraint { rule: rule.to_string() })
@@ -287,12 +322,16 @@ pub fn refusal_when_empty(state: &State, spec: &JobSpec, node: &Node) -> Option<
         Some(NodeExclusion::Reserved(project)) => {
             Some(NodeRefusal::Reserved { project: project.clone() })
         }
-        None => refusal_of_job(spec, node),
+        None => None,
     }
 }
 
-/// The same, without the check of which projects may use the node.
+/// Like [`refusal_when_empty`], without the check of which projects may use the node.
 pub(super) fn refusal_of_job(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
+    requirement_refusal(spec, node).or_else(|| size_refusal(spec.reserved(), node))
+}
+
+fn requirement_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
     let holds =
         if spec.is_from_marathon() { Constraint::holds_in_marathon } else { Constraint::holds };
     for rule in &spec.placement.require {
@@ -328,12 +367,23 @@ pub(super) fn refusal_of_job(spec: &JobSpec, node: &Node) -> Option<NodeRefusal>
             }
         }
     }
-    let resource = node.resources.lacks(spec.reserved())?;
-    Some(NodeRefusal::TooSmall { resource })
+    spec.unmatched_gpu_model(node).map(|rule| NodeRefusal::Constraint { rule })
 }
 
-/// Why a node can't take the requested replica, regardless of its current use.
-pub(super) fn static_refusal(
+pub(super) fn size_refusal(size: Resources, node: &Node) -> Option<NodeRefusal> {
+    node.resources.lacks(size).map(|resource| NodeRefusal::TooSmall { resource })
+}
+
+/// For a job on a cluster network. Not a matter of use: stopping a replica does not free its
+/// address at once.
+pub(super) fn address_refusal(state: &State, node: &Node) -> Option<NodeRefusal> {
+    let why = state.networks().shortage(&node.name)?;
+    Some(NodeRefusal::ClusterNetwork { why: why.to_owned() })
+}
+
+/// Why a node can't take replicas of this kind, whatever their size. `suitable` keeps the result
+/// until a node or project changes, and has to compare all that is read of the job.
+pub(super) fn kind_refusal(
     state: &State,
     request: &PlacementRequest<'_>,
     node: &Node,
@@ -344,7 +394,9 @@ pub(super) fn static_refusal(
     if request.step.is_some() && !node.attributes.contains_key(NodeSpec::OPTIONS) {
         return Some(NodeRefusal::Option { option: "steps", needs: "a newer agent" });
     }
-    static_job_refusal(state, request.spec, node)
+    status_refusal(node)
+        .or_else(|| project_refusal(state, request.spec, node))
+        .or_else(|| requirement_refusal(request.spec, node))
 }
 
 /// Why a node can't take the job, apart from its current use.
@@ -353,6 +405,12 @@ pub(super) fn static_job_refusal(
     spec: &JobSpec,
     node: &Node,
 ) -> Option<NodeRefusal> {
+    status_refusal(node)
+        .or_else(|| refusal_when_empty(state, spec, node))
+        .or_else(|| spec.cluster_task().and_then(|_| address_refusal(state, node)))
+}
+
+fn status_refusal(node: &Node) -> Option<NodeRefusal> {
     if node.state != NodeState::Ready {
         return Some(NodeRefusal::NotReady { state: node.state.as_str() });
     }
@@ -362,64 +420,37 @@ pub(super) fn static_job_refusal(
     if !node.eligible {
         return Some(NodeRefusal::NotEligible);
     }
-    if let Some(until) = node.probation_until {
-        return Some(NodeRefusal::Probation { until });
-    }
-    refusal_when_empty(state, spec, node).or_else(|| {
-        // Not a matter of use: stopping a replica does not free its address at once.
-        let why = spec.cluster_task().and_then(|_| state.networks().shortage(&node.name))?;
-        Some(NodeRefusal::ClusterNetwork { why: why.to_owned() })
-    })
+    node.probation_until.map(|until| NodeRefusal::Probation { until })
 }
 
 /// Why a node can't take the replica because of its current use.
 pub(super) fn usage_refusal(
     request: &PlacementRequest<'_>,
+    at: NodeIndex,
     node: &Node,
     used: &NodeUse,
-    replica_spread: &ReplicaSpread<'_>,
+    spread: &ReplicaSpread<'_>,
 ) -> Option<NodeRefusal> {
-    if request.avoid() == Some(&node.name) {
-        return Some(NodeRefusal::Leaving);
-    }
-    let here = replica_spread.count_on(&node.name);
-    if request.spec.kind == JobKind::System && here > 0 {
-        return Some(NodeRefusal::HasReplica);
-    }
-    if request.spec.placement.max_per_node.is_some_and(|max| here >= max) {
-        return Some(NodeRefusal::MaxPerNode);
-    }
-    if let Some(rule) = replica_spread.violated_rule(&request.spec.placement, node) {
-        return Some(NodeRefusal::Constraint { rule });
-    }
-    if let Some(job) = replica_spread.missing_companion(&node.name) {
-        return Some(NodeRefusal::MissingCompanion { job: job.clone() });
-    }
-    if !replica_spread.has_home(request.index)
-        && let Some(group) = &request.spec.placement.together
-        && let Some(other) = replica_spread.group_node().filter(|other| **other != node.name)
-    {
-        return Some(NodeRefusal::GroupElsewhere { group: group.clone(), node: other.clone() });
-    }
-    let left = node.resources.minus(used.resources);
-    if let Some(resource) = left.lacks(request.spec.reserved()) {
-        return Some(NodeRefusal::NoCapacity { resource });
-    }
-    for port in request.spec.ports() {
-        if let Some(fixed) = port.host
-            && used.ports.contains(&(fixed, port.protocol))
-        {
-            return Some(NodeRefusal::PortTaken { port: fixed });
-        }
-    }
-    None
+    spread
+        .refusal(request, at, node)
+        .or_else(|| {
+            lacking(node, used, spread.size).map(|resource| NodeRefusal::NoCapacity { resource })
+        })
+        .or_else(|| port_refusal(request, node, used))
+}
+
+/// The first resource of which a node does not have enough left.
+pub(super) fn lacking(node: &Node, used: &NodeUse, size: Resources) -> Option<ResourceKind> {
+    let devices =
+        || (!has_devices(node.resources.gpu, &used.gpus, size)).then_some(ResourceKind::Gpu);
+    node.resources.minus(used.resources).lacks(size).or_else(devices)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
-    use crate::model::job::{SharedNetwork, TaskRuntime, TaskSpec};
+    use crate::model::job::{JobKind, SharedNetwork, TaskRuntime, TaskSpec};
 
     #[test]
     fn a_node_without_cluster_networks_gives_its_reason() {

@@ -1,86 +1,133 @@
-//! The nodes that could take a job if they were empty. Jobs with the same requirements share them
-//! during a pass, since most jobs of a large fleet have the same.
+//! The nodes that match a job, whatever its size. Jobs with the same requirements share them, since
+//! most jobs of a large fleet have the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
+use super::node_table::{NodeIndex, NodeTable};
 use super::{NodeRefusals, PlacementRequest, refusal, score};
+use crate::model::health::HealthCheck;
 use crate::model::job::{JobSpec, TaskSpec};
-use crate::model::node::Node;
 use crate::state::State;
 
-/// The nodes for the jobs of one kind.
-pub(super) struct SuitableNodes<'s> {
-    /// The first of those jobs, and whether it is a step.
-    spec: &'s JobSpec,
+/// Maximum number of kinds of jobs whose nodes are kept. Internal.
+const KINDS_MAX: usize = 64;
+
+/// The most recently used first.
+#[derive(Default)]
+pub(super) struct SuitableCache(VecDeque<(JobRequirements, Arc<SuitableNodes>)>);
+
+/// The first job of a kind.
+struct JobRequirements {
+    spec: Box<JobSpec>,
     is_step: bool,
     is_budgeted: bool,
+}
+
+/// The nodes for the jobs of one kind.
+#[derive(Debug, PartialEq)]
+pub(super) struct SuitableNodes {
     /// Nodes that match the job's constraints, grouped.
-    pub(super) groups: Vec<NodeGroup<'s>>,
-    /// Why the other nodes don't.
+    pub(super) groups: Vec<NodeGroup>,
+    /// By node: its group, and its position in it.
+    pub(super) positions: Vec<Option<(u32, u32)>>,
+    /// Why the other nodes don't match.
     pub(super) refusals: NodeRefusals,
 }
 
 /// Nodes that are equal in everything that affects the job's preferences.
-pub(super) struct NodeGroup<'s> {
-    pub(super) nodes: Vec<&'s Node>,
-    /// The same without those that this pass has found too full for the job.
-    pub(super) open: Vec<&'s Node>,
+#[derive(Debug, PartialEq)]
+pub(super) struct NodeGroup {
+    /// In order; never empty.
+    pub(super) nodes: Vec<NodeIndex>,
     /// The score of the job's preferences.
     pub(super) preference: f64,
 }
 
-impl<'s> SuitableNodes<'s> {
-    pub(super) fn new(state: &'s State, request: &PlacementRequest<'s>) -> Self {
-        let mut refusals = NodeRefusals::default();
-        let mut groups: BTreeMap<(Vec<Option<&str>>, i64), NodeGroup<'s>> = BTreeMap::new();
-        for node in state.nodes() {
-            if let Some(refusal) = refusal::static_refusal(state, request, node) {
+impl SuitableCache {
+    pub(super) fn get(
+        &mut self,
+        state: &State,
+        nodes: &mut NodeTable,
+        request: &PlacementRequest<'_>,
+    ) -> Arc<SuitableNodes> {
+        let known = self.0.iter().position(|(kind, _)| kind.matches(state, request));
+        let (kind, suitable) = known.and_then(|at| self.0.remove(at)).unwrap_or_else(|| {
+            let kind = JobRequirements {
+                spec: Box::new(request.spec.clone()),
+                is_step: request.step.is_some(),
+                is_budgeted: request.is_budgeted(state),
+            };
+            (kind, Arc::new(SuitableNodes::new(state, nodes, request)))
+        });
+        debug_assert_eq!(*suitable, SuitableNodes::new(state, nodes, request));
+        self.0.push_front((kind, suitable.clone()));
+        self.0.truncate(KINDS_MAX);
+        suitable
+    }
+}
+
+impl SuitableNodes {
+    fn new(state: &State, nodes: &mut NodeTable, request: &PlacementRequest<'_>) -> Self {
+        let spread: Vec<_> =
+            request.spec.placement.spread.iter().map(|subject| nodes.domains(subject)).collect();
+        let (mut refusals, mut groups) = (NodeRefusals::default(), Vec::new());
+        let mut positions = vec![None; nodes.len()];
+        let mut numbers: BTreeMap<(Vec<usize>, i64), usize> = BTreeMap::new();
+        for (at, node) in nodes.iter() {
+            if let Some(refusal) = refusal::kind_refusal(state, request, node) {
                 refusals.add(refusal);
                 continue;
             }
             let preference = score::preference(request.spec, node);
-            let values =
-                request.spec.placement.spread.iter().map(|subject| subject.of(node)).collect();
-            let empty = || NodeGroup { nodes: Vec::new(), open: Vec::new(), preference };
-            let group = groups.entry((values, (preference * 1e6) as i64)).or_insert_with(empty);
-            group.nodes.push(node);
-            group.open.push(node);
+            let values = spread.iter().map(|domains| domains.of(at)).collect();
+            let group = *numbers.entry((values, (preference * 1e6) as i64)).or_insert_with(|| {
+                groups.push(NodeGroup { nodes: Vec::new(), preference });
+                groups.len() - 1
+            });
+            positions[at] = Some((group as u32, groups[group].nodes.len() as u32));
+            groups[group].nodes.push(at);
         }
-        let groups = groups.into_values().collect();
-        Self {
-            spec: request.spec,
-            is_step: request.step.is_some(),
-            is_budgeted: request.is_budgeted(state),
-            groups,
-            refusals,
-        }
+        Self { groups, positions, refusals }
     }
 
-    /// Whether they are also the suitable nodes of another job. Compares all that
-    /// `refusal::static_refusal` reads.
-    pub(super) fn matches(&self, state: &State, request: &PlacementRequest<'s>) -> bool {
-        let (one, other) = (self.spec, request.spec);
+    pub(super) fn contains(&self, at: NodeIndex) -> bool {
+        self.positions[at].is_some()
+    }
+
+    /// In order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = NodeIndex> {
+        (0..self.positions.len()).filter(|at| self.contains(*at))
+    }
+}
+
+impl JobRequirements {
+    /// Whether another job has the same nodes. Compares all that `refusal::kind_refusal` reads.
+    fn matches(&self, state: &State, request: &PlacementRequest<'_>) -> bool {
+        let (one, other) = (&*self.spec, request.spec);
         let goes_anywhere = |spec: &JobSpec| {
             state.projects().get(&spec.project).is_none_or(|own| own.settings.nodes.is_empty())
         };
+        let needs =
+            |check: &HealthCheck| (check.has_unpublished_port(), check.unhealthy_after.is_some());
         let is_same = |(one, other): (&TaskSpec, &TaskSpec)| {
             one.runtime.as_str() == other.runtime.as_str()
+                && one.resources.gpu_model == other.resources.gpu_model
+                && (one.resources.gpu_milli > 0) == (other.resources.gpu_milli > 0)
                 && one.volumes == other.volumes
                 && one.legacy_environment == other.legacy_environment
                 && one.options == other.options
+                && one.checks().map(needs).eq(other.checks().map(needs))
+                && one.names_mesos_sandbox() == other.names_mesos_sandbox()
         };
-        one.reserved() == other.reserved()
-            && self.is_step == request.step.is_some()
-            && self.is_budgeted == request.is_budgeted(state)
-            && one.placement == other.placement
+        self.is_step == request.step.is_some()
+            && one.placement.require == other.placement.require
+            && one.placement.prefer == other.placement.prefer
+            && one.placement.spread == other.placement.spread
             && one.restart.until_success == other.restart.until_success
             && one.tasks.len() == other.tasks.len()
             && one.tasks.iter().zip(&other.tasks).all(is_same)
+            && self.is_budgeted == request.is_budgeted(state)
             && (one.project == other.project || (goes_anywhere(one) && goes_anywhere(other)))
-    }
-
-    /// Forgets which nodes were too full.
-    pub(super) fn reopen(&mut self) {
-        self.groups.iter_mut().for_each(|group| group.open.clone_from(&group.nodes));
     }
 }

@@ -11,7 +11,7 @@ use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Desired, He
 use crate::model::job::{
     JobKind, PortSpec, Protocol, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
 };
-use crate::model::name::AllocId;
+use crate::model::name::{AllocId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::{Millis, Timestamp};

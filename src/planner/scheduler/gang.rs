@@ -1,0 +1,80 @@
+//! Gangs: all runs of a batch job get a node, or none does. They are placed one after the other,
+//! and if one has no prospect of a node, the pass is rolled back to before the first.
+
+use super::fleet::Fleet;
+use super::node_table::NodeIndex;
+use super::preempt::PendingCapacity;
+use super::reserve::ReservedNodes;
+use super::{NodeRefusal, NodeRefusals, PlacementRequest};
+use crate::model::name::AllocId;
+use crate::model::time::Timestamp;
+use crate::state::{NodeUse, Placement};
+
+/// What is needed to take the placements of a gang back.
+#[derive(Default)]
+pub(super) struct GangUndoLog {
+    /// Nodes before each change: their use, and their projected use.
+    pub(super) nodes: Vec<(NodeIndex, NodeUse, Option<NodeUse>)>,
+    /// The work on preemption before the gang; the limit must not cut it in two.
+    pub(super) preemption_work: usize,
+}
+
+/// Why a gang is not placed.
+pub(crate) struct GangRefusal {
+    pub(crate) refusals: NodeRefusals,
+    /// The allocations to stop, after which all runs fit.
+    pub(crate) victims: Vec<AllocId>,
+}
+
+impl<'s> Fleet<'s> {
+    /// Places all `requests`, which belong to one job. While it waits for capacity that is being
+    /// freed or is reserved for it, it keeps the free capacity that it needs too.
+    pub(crate) fn place_gang(
+        &mut self,
+        requests: &[PlacementRequest<'s>],
+        overdue: Option<Timestamp>,
+    ) -> Result<Vec<Placement>, GangRefusal> {
+        let Some(first) = requests.first() else { return Ok(Vec::new()) };
+        let (account, group_nodes) =
+            (self.accounts.save(&first.id.project), self.group_nodes.clone());
+        self.undo = Some(GangUndoLog { nodes: Vec::new(), preemption_work: self.preemption.work });
+        let (mut rows, mut victims, mut reserved) = (Vec::new(), Vec::new(), ReservedNodes::new());
+        let (mut why, mut freed, mut kept) = (None, None, None);
+        let has_prospect = requests.iter().all(|request| {
+            if let Some(row) = self.try_place(request) {
+                rows.push(row);
+                return true;
+            }
+            why.get_or_insert_with(|| self.refusals(request));
+            if let Some(PendingCapacity { node, victims: more }) = self.free_capacity(request) {
+                victims.extend(more);
+                freed = Some(NodeRefusal::BeingFreed { node });
+                return true;
+            }
+            let node = overdue.and_then(|due| self.reserve_node(request, due, &mut reserved));
+            kept = node.map(|node| NodeRefusal::ReservedForJob { node });
+            kept.is_some()
+        });
+        let undo = self.undo.take().unwrap_or_default();
+        let Some(why) = why else { return Ok(rows) };
+        // Nothing is stopped while the gang has to wait for other runs to end.
+        let waits =
+            kept.map(|kept| (kept, Vec::new())).or(freed.map(|freed| (freed, victims.clone())));
+        if let Some((refusal, victims)) = waits.filter(|_| has_prospect) {
+            return Err(GangRefusal { refusals: NodeRefusals::only(refusal), victims });
+        }
+        for victim in victims.drain(..) {
+            self.preemption.victims.remove(&victim);
+        }
+        for (at, used, later) in undo.nodes.into_iter().rev() {
+            self.change_use(at, |known| *known = used);
+            self.projected.remove(&at);
+            self.projected.extend(later.map(|later| (at, later)));
+        }
+        self.accounts.restore(&first.id.project, account);
+        (self.group_nodes, self.preemption.work) = (group_nodes, undo.preemption_work);
+        self.forget_job(first);
+        let refusal = NodeRefusal::Gang { fitting: rows.len(), runs: requests.len(), why };
+        Err(GangRefusal { refusals: NodeRefusals::only(refusal), victims })
+    }
+}

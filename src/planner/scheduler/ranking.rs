@@ -1,0 +1,192 @@
+//! Finds the best of all nodes for each of a job's replicas, in O(nodes + replicas * log nodes).
+//!
+//! One scan gives each node an upper bound of its score, in a tournament tree for each group. Only
+//! the winner is checked against all rules; if it scores less, the tree is corrected. Afterwards
+//! only the nodes that the pass has changed are scored again.
+
+use super::fleet::{Fleet, FleetJobView};
+use super::gpus::{GpuScorer, has_devices};
+use super::node_table::NodeIndex;
+use super::{PlacementRequest, score};
+
+/// The score of a node that can't take the replica.
+const REFUSED: f64 = f64::NEG_INFINITY;
+
+/// Upper bounds of the scores of a job's nodes.
+pub(super) struct NodeRanking {
+    /// By group.
+    trees: Vec<TournamentTree>,
+    /// How many of the fleet's changes are included.
+    seen: usize,
+}
+
+/// Element `i` is the larger of `2i` and `2i + 1`; the second half has the scores.
+struct TournamentTree(Vec<f64>);
+
+impl TournamentTree {
+    fn new(scores: impl ExactSizeIterator<Item = f64>) -> Self {
+        let half = scores.len().next_power_of_two();
+        let mut tree = vec![REFUSED; 2 * half];
+        tree[half..].iter_mut().zip(scores).for_each(|(leaf, score)| *leaf = score);
+        for level in (1..=half.ilog2()).rev() {
+            let (upper, lower) = tree.split_at_mut(1 << level);
+            for (winner, pair) in upper[1 << (level - 1)..].iter_mut().zip(lower.as_chunks::<2>().0)
+            {
+                *winner = pair[0].max(pair[1]);
+            }
+        }
+        Self(tree)
+    }
+
+    fn top(&self) -> f64 {
+        self.0[1]
+    }
+
+    /// The first position with the top score.
+    fn winner(&self) -> usize {
+        let (half, mut at) = (self.0.len() / 2, 1);
+        while at < half {
+            at = 2 * at + usize::from(self.0[2 * at] < self.0[2 * at + 1]);
+        }
+        at - half
+    }
+
+    fn get(&self, position: usize) -> f64 {
+        self.0[self.0.len() / 2 + position]
+    }
+
+    fn set(&mut self, position: usize, mut score: f64) {
+        let mut at = self.0.len() / 2 + position;
+        while at > 0 && self.0[at] != score {
+            self.0[at] = score;
+            score = score.max(self.0[at ^ 1]);
+            at /= 2;
+        }
+    }
+}
+
+impl<'s> Fleet<'s> {
+    /// The node with the best score; of equal ones the first by name.
+    pub(super) fn best_node(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> Option<NodeIndex> {
+        let mut ranking = self.current_ranking(job, request);
+        let mut best: Option<(f64, NodeIndex)> = None;
+        for (number, tree) in ranking.trees.iter_mut().enumerate() {
+            let group = &job.suitable.groups[number];
+            let worth =
+                score::group_score(job.spread.spread_score(group.nodes[0]), group.preference);
+            while tree.top() > REFUSED && best.is_none_or(|(top, _)| worth + tree.top() >= top) {
+                let position = tree.winner();
+                let (total, at) = (worth + tree.top(), job.suitable.groups[number].nodes[position]);
+                if best.is_some_and(|(top, known)| total == top && known < at) {
+                    break;
+                }
+                let exact = self.exact_score(job, request, at);
+                if exact >= tree.top() {
+                    best = Some((total, at));
+                    break;
+                }
+                tree.set(position, exact);
+            }
+        }
+        job.searches.ranking = Some(ranking);
+        best.map(|(_, at)| at)
+    }
+
+    fn current_ranking(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+    ) -> NodeRanking {
+        let seen = self.changes.len();
+        if let Some(mut ranking) = job.searches.ranking.take() {
+            for change in ranking.seen..seen {
+                let at = self.changes[change];
+                if let Some((group, position)) = job.suitable.positions[at] {
+                    let bound =
+                        self.fit_bound(job, request, at) + score::apart(job.spread.count_on(at));
+                    ranking.trees[group as usize].set(position as usize, bound);
+                }
+            }
+            return NodeRanking { seen, ..ranking };
+        }
+        let suitable = job.suitable.clone();
+        let trees = suitable.groups.iter().map(|group| {
+            TournamentTree::new(group.nodes.iter().map(|at| self.fit_bound(job, request, *at)))
+        });
+        let mut trees: Vec<_> = trees.collect();
+        for (at, count) in job.spread.counts() {
+            if let Some((group, position)) = suitable.positions[at] {
+                let (tree, position) = (&mut trees[group as usize], position as usize);
+                tree.set(position, tree.get(position) + score::apart(count));
+            }
+        }
+        NodeRanking { trees, seen }
+    }
+
+    /// At least the score for how well the replica fills a node. This is the loop over all nodes.
+    #[inline(always)]
+    fn fit_bound(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+    ) -> f64 {
+        let (load, size) = (&self.view.loads[at], &job.spread.size);
+        if !load.has(size) || !job.spread.other_jobs_allow(at) {
+            REFUSED
+        } else if size.gpu > 0 || size.gpu_milli > 0 {
+            self.gpu_fit(job, request, at)
+        } else if load.gpus > 0 && size.memory > 0 {
+            1.0 - score::GPU_NODE_PENALTY
+        } else {
+            load.fit(size)
+        }
+    }
+
+    fn gpu_fit(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+    ) -> f64 {
+        if !has_devices(self.view.loads[at].gpus, &self.view.uses[at].gpus, job.spread.size) {
+            return REFUSED;
+        }
+        let scorer = job
+            .searches
+            .gpus
+            .get_or_insert_with(|| GpuScorer::new(self.state, &mut self.view, request.spec));
+        scorer.choose(&self.view, at).score
+    }
+
+    fn exact_score(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        at: NodeIndex,
+    ) -> f64 {
+        if self.refusal(job, request, at).is_some() {
+            return REFUSED;
+        }
+        let size = job.spread.size;
+        let mut exact =
+            if self.view.loads[at].gpus > 0 && size.gpu_devices() == 0 && size.memory > 0 {
+                self.gpu_fit(job, request, at) - score::GPU_NODE_PENALTY
+            } else {
+                self.fit_bound(job, request, at)
+            };
+        exact += score::apart(job.spread.count_on(at));
+        let node = &self.view.nodes[at];
+        if !job.spread.fits_together(node, self.view.loads[at].free) {
+            exact -= score::GROUP_MISFIT_PENALTY;
+        }
+        if request.is_penalized(&node.name) {
+            exact -= score::PREVIOUS_NODE_PENALTY;
+        }
+        exact
+    }
+}
