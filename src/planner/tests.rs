@@ -25,6 +25,7 @@ mod batch;
 mod checks;
 mod dependencies;
 mod deployments;
+mod fleet_view;
 mod images;
 mod incremental;
 mod placement;

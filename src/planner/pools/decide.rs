@@ -257,7 +257,13 @@ impl<'s> PoolPlanner<'s> {
             };
         }
         let with_one = self.with_more(&base, 1);
-        if with_one.waiting() >= waiting {
+        // A gang may need several nodes at once.
+        let is_gang = |id| self.state.job(&id).is_some_and(|job| job.spec().placement.gang);
+        let helps_gang = || {
+            base.unplaced().into_keys().any(is_gang)
+                && self.with_more(&base, self.allowed().min(waiting)).waiting() < waiting
+        };
+        if with_one.waiting() >= waiting && !helps_gang() {
             let first = with_one.unplaced().pop_first();
             let why =
                 first.map(|(job, one)| format!("{job} ({})", one.refusals)).unwrap_or_default();

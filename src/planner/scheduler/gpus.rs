@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fragmentation::{Choice, Packing, Room, Shape};
+use super::fragmentation::{Choice, GpuNode, Packing, Shape};
 use super::node_table::{NodeIndex, NodeTable};
 use super::view::FleetView;
 use crate::model::gpu::{GpuUse, MODEL_ATTRIBUTE};
@@ -99,9 +99,9 @@ fn free_devices(view: &FleetView, at: NodeIndex) -> impl Iterator<Item = u16> {
     (0..view.loads[at].gpus).map(move |device| view.uses[at].gpus.free(device) as u16)
 }
 
-fn room<'a>(view: &FleetView, at: NodeIndex, devices: &'a [u16]) -> Room<'a> {
+fn gpu_node<'a>(view: &FleetView, at: NodeIndex, devices: &'a [u16]) -> GpuNode<'a> {
     let (all, free) = (view.nodes[at].resources, view.loads[at].free);
-    Room {
+    GpuNode {
         model: view.gpu_demand.as_ref().map_or(1, |demand| demand.nodes[at].0),
         cpu_milli: all.cpu_milli,
         memory: all.memory,
@@ -118,11 +118,11 @@ impl GpuScorer {
         let view = &*view;
         let devices: Vec<_> = usable.iter().flat_map(|at| free_devices(view, *at)).collect();
         let mut rest = &devices[..];
-        let rooms = usable.iter().filter_map(|at| {
-            Some(room(view, *at, rest.split_off(..view.loads[*at].gpus as usize)?))
+        let nodes = usable.iter().filter_map(|at| {
+            Some(gpu_node(view, *at, rest.split_off(..view.loads[*at].gpus as usize)?))
         });
         let mix = view.gpu_demand.iter().flat_map(|demand| &demand.mix);
-        let packing = Packing::new(shape, mix.map(|(shape, count)| (*shape, *count)), rooms);
+        let packing = Packing::new(shape, mix.map(|(shape, count)| (*shape, *count)), nodes);
         Self { packing, devices: Vec::new() }
     }
 
@@ -130,7 +130,7 @@ impl GpuScorer {
     pub(super) fn choose(&mut self, view: &FleetView, at: NodeIndex) -> Choice {
         self.devices.clear();
         self.devices.extend(free_devices(view, at));
-        self.packing.choose(room(view, at, &self.devices))
+        self.packing.choose(gpu_node(view, at, &self.devices))
     }
 }
 

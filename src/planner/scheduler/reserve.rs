@@ -8,7 +8,7 @@ use super::node_table::NodeIndex;
 use super::occupants::{is_batch_run, larger};
 use super::preempt::add_expected;
 use crate::model::name::NodeName;
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::state::NodeUse;
 
 /// The nodes that are reserved for the runs of a gang, with their use when those have started.
@@ -30,6 +30,8 @@ impl<'s> Fleet<'s> {
             return None;
         }
         self.load_stopping();
+        // A gang may need all nodes, so that a single later run would end its reservation for good.
+        let due = if request.spec.placement.gang { request.now + Millis(1) } else { due };
         self.with_job(request, |fleet, job| {
             let again = reserved.iter().find(|(at, then)| fleet.fits(job, request, **at, then));
             let again = again.map(|(at, then)| (*at, then.clone()));
@@ -74,6 +76,7 @@ impl<'s> Fleet<'s> {
                     alloc.is_active() && alloc.created_at < due && is_batch_run(state, alloc)
                 })
                 .filter(|alloc| !self.preemption.victims.contains(&alloc.id))
+                .filter(|alloc| !(request.spec.placement.gang && alloc.job == *request.id))
                 .for_each(|alloc| then.release(alloc));
             if self.fits(job, request, at, &then) {
                 best = Some((count, at, then));

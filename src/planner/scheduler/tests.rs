@@ -9,9 +9,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Desired, Health, StopReason};
 use crate::model::job::{
-    JobKind, PortSpec, Protocol, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
+    JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
 };
-use crate::model::name::{AllocId, NodeName};
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::{Millis, Timestamp};

@@ -39,7 +39,8 @@ pub struct FleetView {
 
 /// The allocations that were ordered to stop, and have not ended.
 pub(super) fn stopping_allocs(state: &State) -> impl Iterator<Item = &Arc<Allocation>> {
-    state.allocs().filter(|alloc| is_stopping(alloc))
+    let unsteady = state.jobs().filter(|(id, _)| state.unsteady_count(id) > 0);
+    unsteady.flat_map(|(id, _)| state.live_of(id)).filter(|alloc| is_stopping(alloc))
 }
 
 fn is_stopping(alloc: &Allocation) -> bool {

@@ -58,6 +58,15 @@ fn a_pool_grows_from_zero_and_counts_booting_nodes() {
 }
 
 #[test]
+fn a_pool_grows_for_a_gang_that_needs_several_nodes() {
+    let mut cluster = with_pool(0, &["a"]);
+    cluster.submit(from_yaml(
+        "{ job: a, image: a, completions: 4, gang: true, resources: { cpu: 3 } }",
+    ));
+    assert_eq!(pool_after(&mut cluster, 30).status.wanted(), 4);
+}
+
+#[test]
 fn a_job_for_an_empty_pool_can_fit() {
     let mut cluster = with_pool(0, &[]);
     cluster.apply(Command::RegisterNode { spec: Node::example("other").spec });

@@ -8,7 +8,7 @@ use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 
 /// Nodes with four cores and two GPUs, in the zones a, b, c, a. The first one has A100s.
-fn with_gpus(nodes: u32) -> Cluster {
+pub(super) fn with_gpus(nodes: u32) -> Cluster {
     let mut cluster = Cluster::new(nodes);
     cluster.apply(Command::RaiseFormat { format: FORMAT });
     for (at, node) in cluster.state.clone().nodes().enumerate() {
@@ -22,7 +22,7 @@ fn with_gpus(nodes: u32) -> Cluster {
     cluster
 }
 
-fn spec_of(keys: &str) -> JobSpec {
+pub(super) fn spec_of(keys: &str) -> JobSpec {
     let image = if keys.contains("tasks") { "" } else { "image: a," };
     read(&format!("{{ {image} {keys} }}"), Format::Yaml).unwrap().remove(0)
 }
