@@ -106,7 +106,10 @@ async fn measure(
     rows.push(distribution("write", "ms", times(often, write).await?));
     let beside = async {
         let reads = distribution("read one app, during lists", "ms", times(often, one).await?);
-        Ok([reads, distribution("write, during lists", "ms", times(often, write).await?)])
+        Ok::<_, BenchError>([
+            reads,
+            distribution("write, during lists", "ms", times(often, write).await?),
+        ])
     };
     tokio::select! {
         both = beside => rows.extend(both?),
