@@ -2095,6 +2095,8 @@ export interface components {
             nodes: {
                 [key: string]: components["schemas"]["MapHost"];
             };
+            /** @description Whether replicas of the largest jobs are left out, because there are too many. */
+            truncated?: boolean;
             /** @description The jobs with an ongoing incident, as `PROJECT/JOB`. */
             unstable: string[];
         };
@@ -4712,9 +4714,14 @@ export interface components {
             disk: number;
             /**
              * Format: int32
-             * @description Whole devices.
+             * @description Whole devices, rounded up.
              */
             gpu: number;
+            /**
+             * Format: int64
+             * @description The same exactly, in thousandths of a device.
+             */
+            gpu_milli?: number;
             /**
              * Format: int64
              * @description Bytes.
