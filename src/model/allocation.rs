@@ -15,6 +15,7 @@ use super::reason::Reason;
 use super::resources::Resources;
 use super::run::StepAttempt;
 use super::small_map::SmallMap;
+use super::sparse::Sparse;
 use super::time::{Millis, Timestamp};
 use super::workflow::StepQuestion;
 use super::workflow::budget::Amounts;
@@ -57,7 +58,7 @@ pub struct Allocation {
     pub tasks: SmallMap<TaskName, TaskState>,
     /// Its current activity or error, in one line; may be empty.
     #[serde(default)]
-    pub message: Reason,
+    pub message: Sparse<Reason>,
     /// The allocation that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<AllocId>,
@@ -72,7 +73,7 @@ pub struct Allocation {
     pub gave_up: bool,
     /// It moves to another node when its replacement is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub moving: Option<Move>,
+    pub moving: Option<Box<Move>>,
     /// When its node was lost, while its job waits before replacing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disconnected_at: Option<Timestamp>,
@@ -177,7 +178,7 @@ pub struct Grant {
     pub ports: SmallMap<PortName, u16>,
     /// GPU numbers.
     #[serde(default)]
-    pub gpus: Vec<u32>,
+    pub gpus: Sparse<Vec<u32>>,
     /// Increases with every change of the order; agents refuse a lower one.
     pub generation: u64,
     /// The adopted containers of another scheduler, by task. They have no labels of orch, since the
@@ -186,7 +187,7 @@ pub struct Grant {
     pub adopted: SmallMap<TaskName, String>,
     /// The Mesos task ID of an adopted container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mesos_task: Option<String>,
+    pub mesos_task: Sparse<Option<String>>,
     /// The step attempt that it runs, if its job is a workflow; `index` is then the run's number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Arc<StepAttempt>>,
@@ -354,25 +355,25 @@ pub struct TaskState {
     pub question: Option<Box<StepQuestion>>,
     /// Steps of a run: the outputs written to `$ORCH_OUTPUT`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub outputs: BTreeMap<String, String>,
+    pub outputs: Sparse<BTreeMap<String, String>>,
     /// Restarts since it was placed.
     pub restarts: u32,
     /// The last error; may be empty.
     pub error: String,
     /// The last lines of output before the last failure; may be empty.
-    pub output_tail: String,
+    pub output_tail: Sparse<String>,
     /// The result of its liveness check; none before the first one, or without a check.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub liveness: Option<CheckResult>,
+    pub liveness: Option<Box<CheckResult>>,
     /// The result of its readiness check; none before the first one, or without a check.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub readiness: Option<CheckResult>,
+    pub readiness: Option<Box<CheckResult>>,
     /// Its exits; none before the first one, from agents of release 0.2.0, and below format 3.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exits: Option<Box<ExitLog>>,
     /// Steps of runs: the totals of `$ORCH_USAGE`; empty below format 3.
     #[serde(skip_serializing_if = "Amounts::is_empty")]
-    pub usage: Amounts,
+    pub usage: Sparse<Amounts>,
     /// Why its own metrics can't be read; empty if they can, and below format 3.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub scrape_error: Box<str>,
@@ -458,7 +459,7 @@ impl AllocReport {
     pub fn reduce_to_format_2(&mut self) {
         for task in self.tasks.values_mut() {
             task.exits = None;
-            task.usage.0.clear();
+            task.usage = Sparse::default();
             task.scrape_error = Box::default();
         }
     }

@@ -62,6 +62,7 @@ pub mod secret;
 pub mod server;
 pub mod small_map;
 pub mod source;
+pub mod sparse;
 pub mod subject;
 pub mod time;
 pub mod topic;

@@ -14,6 +14,7 @@ use super::name::{AllocId, JobId, NodeName};
 use super::quota::Measure;
 use super::run::{RunStatus, StepStatus};
 use super::secret::SecretId;
+use super::sparse::{Sparse, static_default};
 use super::time::{Millis, Timestamp};
 use super::workflow::StepFailure;
 
@@ -88,13 +89,13 @@ reasons! {
     /// One of its secrets has changed.
     "secret_changed" => SecretChanged { secret: Box<str> },
     /// Its agent reports another status.
-    "status" => Status { status: AllocStatus, cause: Box<Reason> },
+    "status" => Status { status: AllocStatus, cause: Sparse<Reason> },
     /// The cluster has set its status.
     "status_set" => StatusSet { status: AllocStatus, cause: Box<Reason> },
     /// Its health has changed.
-    "health" => Health { health: Health, cause: Box<Reason> },
+    "health" => Health { health: Health, cause: Sparse<Reason> },
     /// Its readiness has changed.
-    "ready" => Ready { ready: bool, cause: Box<Reason> },
+    "ready" => Ready { ready: bool, cause: Sparse<Reason> },
     /// A task was restarted.
     "restarted" => Restarted { cause: Box<Reason> },
     /// It has to stop.
@@ -230,7 +231,9 @@ reasons! {
     /// A threshold of a budget is reached. Amounts are in millionths.
     "budget_warning" => BudgetWarning { budget: Box<str>, percent: u8, limit: u64 },
     /// A limit is exceeded, or would be with its estimate.
-    "budget_exhausted" => BudgetExhausted { budget: Box<str>, spent: u64, estimate: u64, limit: u64 },
+    "budget_exhausted" => BudgetExhausted {
+        budget: Sparse<String>, spent: u64, estimate: u64, limit: u64
+    },
     /// Running steps may still spend the rest of a budget.
     "budget_reserved" => BudgetReserved { budget: Box<str> },
     /// A step under a budget has no estimate before its first attempt has ended.
@@ -312,10 +315,10 @@ impl Reason {
     /// The API's `reason_code`; none for a text.
     pub fn code(&self) -> Option<&'static str> {
         match self {
-            Self::Status { cause, .. }
-            | Self::StatusSet { cause, .. }
-            | Self::Health { cause, .. }
-            | Self::Ready { cause, .. }
+            Self::Status { cause, .. } | Self::Health { cause, .. } | Self::Ready { cause, .. } => {
+                cause.code()
+            }
+            Self::StatusSet { cause, .. }
             | Self::Restarted { cause }
             | Self::Stopping { cause }
             | Self::Moving { cause, .. }
@@ -362,6 +365,8 @@ impl Reason {
         }
     }
 }
+
+static_default!(Reason, Reason::NONE);
 
 impl Default for Reason {
     fn default() -> Self {

@@ -7,42 +7,62 @@ use std::ops::Index;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A sorted map without spare capacity. Adding a key copies it.
+/// A sorted map without spare capacity. Adding a key copies it. Its size is that of a pointer,
+/// since most maps of an allocation are empty.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SmallMap<K, V>(Box<[(K, V)]>);
+pub struct SmallMap<K, V>(Option<Box<Sorted<K, V>>>);
+
+/// Never empty.
+#[derive(Clone, PartialEq, Eq)]
+struct Sorted<K, V>(Box<[(K, V)]>);
 
 type Entries<'m, K, V> = std::iter::Map<std::slice::Iter<'m, (K, V)>, fn(&(K, V)) -> (&K, &V)>;
 
 impl<K, V> SmallMap<K, V> {
+    fn from_sorted(entries: Vec<(K, V)>) -> Self {
+        Self((!entries.is_empty()).then(|| Box::new(Sorted(entries.into()))))
+    }
+
+    fn entries(&self) -> &[(K, V)] {
+        match &self.0 {
+            Some(sorted) => &sorted.0,
+            None => &[],
+        }
+    }
+
+    fn into_vec(self) -> Vec<(K, V)> {
+        self.0.map_or_else(Vec::new, |sorted| sorted.0.into_vec())
+    }
+
     /// The number of entries.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.entries().len()
     }
 
     /// Whether it has no entries.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries().is_empty()
     }
 
     /// The entries, by key.
     pub fn iter(&self) -> Entries<'_, K, V> {
-        self.0.iter().map(|(key, value)| (key, value))
+        self.entries().iter().map(|(key, value)| (key, value))
     }
 
     /// The keys, in order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
-        self.0.iter().map(|(key, _)| key)
+        self.entries().iter().map(|(key, _)| key)
     }
 
     /// The values, by key.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + Clone {
-        self.0.iter().map(|(_, value)| value)
+        self.entries().iter().map(|(_, value)| value)
     }
 }
 
 impl<K: Ord, V> SmallMap<K, V> {
     fn search(&self, key: &K) -> Result<usize, usize> {
-        self.0.binary_search_by(|(known, _)| known.cmp(key))
+        self.entries().binary_search_by(|(known, _)| known.cmp(key))
     }
 
     /// Whether it has a key.
@@ -52,23 +72,24 @@ impl<K: Ord, V> SmallMap<K, V> {
 
     /// The value of a key.
     pub fn get(&self, key: &K) -> Option<&V> {
-        Some(&self.0[self.search(key).ok()?].1)
+        Some(&self.entries()[self.search(key).ok()?].1)
     }
 
     /// The value of a key, to change it.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        Some(&mut self.0[self.search(key).ok()?].1)
+        let at = self.search(key).ok()?;
+        Some(&mut self.0.as_mut()?.0[at].1)
     }
 
     /// Sets the value of a key; returns the earlier one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.search(&key) {
-            Ok(at) => Some(std::mem::replace(&mut self.0[at].1, value)),
+            Ok(at) => Some(std::mem::replace(&mut self.0.as_mut()?.0[at].1, value)),
             Err(at) => {
-                let mut entries = std::mem::take(&mut self.0).into_vec();
+                let mut entries = std::mem::take(self).into_vec();
                 entries.reserve_exact(1);
                 entries.insert(at, (key, value));
-                self.0 = entries.into();
+                *self = Self::from_sorted(entries);
                 None
             }
         }
@@ -77,7 +98,7 @@ impl<K: Ord, V> SmallMap<K, V> {
 
 impl<K, V> Default for SmallMap<K, V> {
     fn default() -> Self {
-        Self(Box::default())
+        Self(None)
     }
 }
 
@@ -85,7 +106,7 @@ impl<K: Ord, V> Index<&K> for SmallMap<K, V> {
     type Output = V;
 
     fn index(&self, key: &K) -> &V {
-        &self.0[self.search(key).unwrap_or(self.len())].1
+        &self.entries()[self.search(key).unwrap_or(self.len())].1
     }
 }
 
@@ -109,13 +130,13 @@ impl<K, V> From<BTreeMap<K, V>> for SmallMap<K, V> {
     fn from(map: BTreeMap<K, V>) -> Self {
         let mut entries = Vec::with_capacity(map.len());
         entries.extend(map);
-        Self(entries.into())
+        Self::from_sorted(entries)
     }
 }
 
 impl<K: Ord, V> From<SmallMap<K, V>> for BTreeMap<K, V> {
     fn from(map: SmallMap<K, V>) -> Self {
-        map.0.into_iter().collect()
+        map.into_vec().into_iter().collect()
     }
 }
 

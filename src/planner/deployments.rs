@@ -293,7 +293,7 @@ fn failure_message(alloc: &Allocation) -> Reason {
     let error = alloc.tasks.values().map(|task| &task.error).find(|error| !error.is_empty());
     match error {
         Some(error) if alloc.message.is_empty() => error.as_str().into(),
-        _ => alloc.message.clone(),
+        _ => (*alloc.message).clone(),
     }
 }
 

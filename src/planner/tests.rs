@@ -716,7 +716,7 @@ fn fixed_ports_and_gpus_are_given_once() {
     cluster.settle();
     assert_eq!(cluster.running("fixed").len(), 2);
     let gpus: BTreeSet<u32> =
-        cluster.running("gpu").iter().flat_map(|a| a.grant.gpus.clone()).collect();
+        cluster.running("gpu").iter().flat_map(|a| a.grant.gpus.to_vec()).collect();
     assert_eq!(gpus, BTreeSet::from([0, 1]));
 }
 

@@ -169,7 +169,7 @@ impl ApplyContext<'_> {
             let mut alloc = (**placed).clone();
             alloc.grant.adopted = one.containers.clone().into();
             if self.state.format() >= SECOND {
-                alloc.grant.mesos_task =
+                *alloc.grant.mesos_task =
                     one.origin.strip_prefix(Adoption::MESOS_ORIGIN_PREFIX).map(str::to_owned);
             }
             self.add_note(&mut alloc, Reason::Adopted { origin: one.origin.as_str().into() });

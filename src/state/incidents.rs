@@ -157,7 +157,7 @@ impl ApplyContext<'_> {
                 task: name.clone(),
                 reason: exit.reason.clone(),
                 output_tail: if exits.failures > 0 {
-                    task.output_tail.clone()
+                    task.output_tail.to_string()
                 } else {
                     String::new()
                 },

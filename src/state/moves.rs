@@ -20,7 +20,8 @@ impl ApplyContext<'_> {
                 continue;
             }
             let mut alloc = (**known).clone();
-            alloc.moving = Some(Move { reason: wish.reason, since: at, to: wish.to.clone() });
+            alloc.moving =
+                Some(Box::new(Move { reason: wish.reason, since: at, to: wish.to.clone() }));
             let why = Reason::Moving { to: wish.to.clone(), cause: Box::new(wish.reason.into()) };
             self.add_note(&mut alloc, why.clone());
             self.state.put_alloc(alloc);

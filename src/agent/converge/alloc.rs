@@ -341,7 +341,7 @@ impl Alloc {
 fn bounded(state: &TaskState) -> TaskState {
     let from = state.output_tail.len().saturating_sub(OUTPUT_TAIL_BYTES_MAX);
     let from = state.output_tail.ceil_char_boundary(from);
-    let output_tail = state.output_tail[from..].to_owned();
+    let output_tail = state.output_tail[from..].to_owned().into();
     TaskState {
         error: truncate(&state.error),
         scrape_error: truncate(&state.scrape_error).into(),

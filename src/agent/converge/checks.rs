@@ -98,7 +98,7 @@ impl Task {
                 throttle.pending = (known.message != message).then_some(message);
             }
             _ => {
-                *known = Some(CheckResult { passing, message, since: now, failures });
+                *known = Some(Box::new(CheckResult { passing, message, since: now, failures }));
                 *throttle = ReportThrottle { at: now, pending: None };
             }
         }
@@ -158,7 +158,7 @@ impl Task {
 
     /// Why it is not healthy or not ready; empty if it is both.
     pub(super) fn unready_reason(&self) -> String {
-        let failing = |result: &Option<CheckResult>| {
+        let failing = |result: &Option<Box<CheckResult>>| {
             result.as_ref().filter(|result| !result.passing).map(|result| result.message.clone())
         };
         match (failing(&self.state.liveness), failing(&self.state.readiness)) {

@@ -321,7 +321,7 @@ impl AllocReconciler {
             task.state.exits.get_or_insert_default().record(record, is_new_kill);
             if !wanted {
                 if keep_tail {
-                    task.state.output_tail = exit.tail;
+                    task.state.output_tail = exit.tail.into();
                 }
                 return None;
             }
@@ -333,11 +333,11 @@ impl AllocReconciler {
             }
             if !failed {
                 task.done = true;
-                task.state.outputs = exit.outputs;
+                task.state.outputs = exit.outputs.into();
                 task.state.error.clear();
                 return None;
             }
-            task.state.output_tail = exit.tail;
+            task.state.output_tail = exit.tail.into();
             Some(how)
         });
         if let Some(reason) = verdict.flatten() {

@@ -191,7 +191,7 @@ impl Task {
     /// Whether its state is unknown: its runtime does not answer, and no check that works without
     /// the runtime passes.
     pub(super) fn is_unknown(&self, spec: Option<&TaskSpec>) -> bool {
-        let passes = |check: &Option<HealthCheck>, result: &Option<CheckResult>| {
+        let passes = |check: &Option<HealthCheck>, result: &Option<Box<CheckResult>>| {
             check.as_ref().is_some_and(|check| !matches!(check.probe, Probe::Command { .. }))
                 && result.as_ref().is_some_and(|result| result.passing)
         };

@@ -336,7 +336,7 @@ fn the_first_restart_is_at_once_and_then_they_slow_down_until_it_fails() {
     );
     let state = report.tasks.values().next().unwrap();
     assert_eq!((state.restarts, state.exit_code), (3, Some(3)));
-    assert_eq!(state.output_tail, "its last words");
+    assert_eq!(*state.output_tail, "its last words");
 }
 
 #[test]

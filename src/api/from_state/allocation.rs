@@ -338,7 +338,7 @@ pub(crate) fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
             .map(|(name, task)| task_row(name.as_str(), task))
             .collect(),
         reserved: alloc.reserved.into(),
-        gpus: alloc.grant.gpus.clone(),
+        gpus: alloc.grant.gpus.to_vec(),
         stop_reason: match alloc.desired {
             Desired::Run => None,
             Desired::Stop(reason) => Some(reason.sentence()),
@@ -383,7 +383,7 @@ fn task_row(name: &str, task: &TaskState) -> TaskRow {
         oom_killed: task.oom_killed,
         restarts: task.restarts,
         error: task.error.clone(),
-        output_tail: task.output_tail.clone(),
+        output_tail: task.output_tail.to_string(),
     }
 }
 

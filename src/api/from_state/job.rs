@@ -459,7 +459,7 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
         oom_killed: state.oom_killed,
         restarts: state.restarts,
         finished_at: state.finished_at.map(Into::into),
-        output_tail: state.output_tail.clone(),
+        output_tail: state.output_tail.to_string(),
     };
     let mut failures: Vec<Failure> = allocation::ordered_tasks(state, alloc)
         .filter(|(_, task)| wrong(task))

@@ -64,7 +64,7 @@ impl Cluster {
                 started_at: Some(self.now),
                 error: error.to_owned(),
                 exit_code: (!error.is_empty()).then_some(3),
-                output_tail: error.to_owned(),
+                output_tail: error.to_owned().into(),
                 ..TaskState::default()
             };
             reports.entry(alloc.node.clone()).or_default().push(AllocReport {

@@ -145,7 +145,7 @@ impl NodeTally {
         let requests = spec.tasks.iter().map(|task| &task.resources);
         let milli: u32 = requests.map(|request| request.gpu * 1000 + request.gpu_milli).sum();
         ensure(alloc.grant.gpus.len() == milli.div_ceil(1000) as usize, "wrong number of GPUs")?;
-        for device in &alloc.grant.gpus {
+        for device in alloc.grant.gpus.iter() {
             ensure(*device < node.resources.gpu, "unknown GPU")?;
             let used = self.devices.entry(*device).or_default();
             *used += milli.min(1000);

@@ -106,7 +106,7 @@ impl<'t> MarathonTaskView<'t> {
         let restarts = self.alloc.tasks.get(&task.name).map_or(0, |known| known.restarts);
         let restarts = restarts.min(self.restarts);
         let own = || task_id(instance, &self.spec.name, &task.name, restarts);
-        self.alloc.grant.mesos_task.clone().unwrap_or_else(own)
+        self.alloc.grant.mesos_task.as_deref().map_or_else(own, str::to_owned)
     }
 
     /// The IDs of all its tasks, each with its host ports.

@@ -12,6 +12,7 @@ use super::{
     AllocId, AllocStatus, DeploymentId, Health, JobId, Measure, Millis, NodeName, Reason,
     RunStatus, SecretId, StepFailure, StepStatus, Timestamp,
 };
+use crate::sparse::{Sparse, StaticDefault};
 
 /// Causes within each other: two for each run in the longest chain of runs, and well below the depth
 /// that the state's decoder accepts. Internal.
@@ -165,14 +166,37 @@ impl Field for Box<str> {
     }
 }
 
+impl<T: Field + StaticDefault> Field for Sparse<T> {
+    fn size(&self) -> usize {
+        T::size(self)
+    }
+
+    fn shorten(&mut self, bytes: &mut usize, depth: usize) {
+        let mut value = std::mem::take::<T>(self);
+        value.shorten(bytes, depth);
+        *self = Self::from(value);
+    }
+}
+
 impl Field for Box<Reason> {
     fn size(&self) -> usize {
         self.bytes()
     }
 
     fn shorten(&mut self, bytes: &mut usize, depth: usize) {
+        <Reason as Field>::shorten(self, bytes, depth);
+    }
+}
+
+/// As the cause of another.
+impl Field for Reason {
+    fn size(&self) -> usize {
+        self.bytes()
+    }
+
+    fn shorten(&mut self, bytes: &mut usize, depth: usize) {
         if *bytes < CAUSE_BYTES || depth >= CAUSES_MAX {
-            **self = Reason::NONE;
+            *self = Self::NONE;
         } else {
             *bytes -= CAUSE_BYTES;
             self.truncate_fields(bytes, depth + 1);

@@ -92,6 +92,8 @@ impl fmt::Display for Amount {
 #[serde(transparent)]
 pub struct Amounts(pub BTreeMap<String, Amount>);
 
+crate::sparse::static_default!(Amounts, Amounts(BTreeMap::new()));
+
 impl Amounts {
     /// Whether it has no names.
     pub fn is_empty(&self) -> bool {

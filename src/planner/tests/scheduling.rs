@@ -47,7 +47,7 @@ fn limit_gpus(cluster: &mut Cluster, max: u64) {
 }
 
 fn devices(cluster: &Cluster, job: &str) -> Vec<u32> {
-    let mut all: Vec<_> = cluster.running(job).iter().flat_map(|a| a.grant.gpus.clone()).collect();
+    let mut all: Vec<_> = cluster.running(job).iter().flat_map(|a| a.grant.gpus.to_vec()).collect();
     all.sort();
     all
 }

@@ -33,6 +33,8 @@ const PAUSE_FACTOR: u32 = 4;
 const INLINE_ALLOCATIONS: usize = 1000;
 /// The longest pause after converting: proxies must soon know of replicas that stop.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// How long a listing of all services is cached. It has a copy of each replica.
+const LISTING_KEPT: Duration = Duration::from_secs(30);
 
 type ServicesUpdate = Arc<v1::Services>;
 /// All services at the position of an event.
@@ -152,7 +154,13 @@ impl EndpointService {
         }
         let messages = self.with_servers(all_services(&state, &leader));
         let messages: Vec<ServicesUpdate> = messages.into_iter().map(Into::into).collect();
-        *all = Some((state.last_event(), messages.clone()));
+        if all.replace((state.last_event(), messages.clone())).is_none() {
+            let cached = self.all.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(LISTING_KEPT).await;
+                *cached.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            });
+        }
         Some((messages, state.last_event()))
     }
 }

@@ -142,7 +142,7 @@ impl ApplyContext<'_> {
             node: row.node.clone(),
             grant: Grant {
                 ports,
-                gpus: row.gpus,
+                gpus: row.gpus.into(),
                 generation: self.stamp.index,
                 attempt: Some(Arc::new(attempt)),
                 address,
@@ -163,7 +163,7 @@ impl ApplyContext<'_> {
             health: Health::Unknown,
             ready: false,
             tasks: Default::default(),
-            message: Reason::NONE,
+            message: Reason::NONE.into(),
             previous: None,
             failures: 0,
             failing_since: None,
@@ -410,7 +410,7 @@ fn outcome(
     let any = |is: fn(&TaskState) -> bool| alloc.tasks.values().any(is);
     let cause = match alloc.notes.last() {
         Some(note) if alloc.message.is_empty() => &note.text,
-        _ => &alloc.message,
+        _ => &*alloc.message,
     };
     let failure = match (alloc.status, alloc.desired.clone()) {
         (AllocStatus::Lost, _) => StepFailure::Lost,
@@ -443,7 +443,7 @@ fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value
     let written: BTreeMap<&str, &str> = alloc
         .tasks
         .values()
-        .flat_map(|state| &state.outputs)
+        .flat_map(|state| state.outputs.iter())
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .collect();
     let mut found = BTreeMap::new();

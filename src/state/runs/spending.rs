@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
             let Shortfall { name, is_exhausted } = account.shortfall(&budget, estimate)?;
             let why = if is_exhausted {
                 Reason::BudgetExhausted {
-                    budget: limit_name(id, &name),
+                    budget: limit_name(id, &name).into_string().into(),
                     spent: account.spent.get(&name).0,
                     estimate: estimate.get(&name).0,
                     limit: budget.limits.get(&name).0,

@@ -136,7 +136,7 @@ impl Played {
         let outputs = outputs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let task = TaskState {
             started_at: Some(self.now),
-            outputs: outputs.collect(),
+            outputs: outputs.collect::<std::collections::BTreeMap<String, String>>().into(),
             ..TaskState::default()
         };
         let name = self.state.spec_of(&known).unwrap().tasks[0].name.clone();

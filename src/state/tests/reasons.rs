@@ -64,7 +64,7 @@ fn a_reason_is_a_text_until_the_cluster_has_format_3() {
         run(&mut state, [lost, Command::RaiseFormat { format: THIRD }]);
         let state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
         let alloc = state.alloc(AllocId(1)).unwrap();
-        assert_eq!(alloc.message, stored);
+        assert_eq!(*alloc.message, stored);
         let note = &alloc.notes.last().unwrap().text;
         assert_eq!(note.sentence(), "lost: no heartbeat for 10s");
         assert_eq!(note.code(), stored.code());
@@ -97,7 +97,7 @@ proptest! {
             let mut events = run(&mut state, [command]).remove(0).events;
             let notes = state.allocs().flat_map(|alloc| &alloc.notes).map(|note| &note.text);
             let mut all = notes
-                .chain(state.allocs().map(|alloc| &alloc.message))
+                .chain(state.allocs().map(|alloc| &*alloc.message))
                 .chain(state.nodes().map(|node| &node.reason))
                 .chain(state.deployments().map(|deployment| &deployment.reason))
                 .chain(events.iter_mut().filter_map(|record| Some(&*record.event.reason_mut()?)));

@@ -47,10 +47,11 @@ fn draining_nodes_are_listed_until_they_are_eligible() {
     assert_eq!(names(&state), []);
 }
 
-/// The allocator's next sizes are 640 and 384 bytes.
+/// The allocator's next sizes are 448, 224 and 112 bytes.
 #[test]
 fn an_allocation_and_a_task_stay_in_their_size_classes() {
     let counters = 2 * size_of::<usize>();
-    assert!(counters + size_of::<Allocation>() <= 512);
-    assert!(size_of::<(crate::model::name::TaskName, TaskState)>() <= 320);
+    assert!(counters + size_of::<Allocation>() <= 384);
+    assert!(size_of::<(crate::model::name::TaskName, TaskState)>() <= 192);
+    assert!(size_of::<[crate::model::allocation::Note; 2]>() <= 96);
 }

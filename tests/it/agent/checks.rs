@@ -114,7 +114,7 @@ fn with_liveness(mut order: Assignment, check: HealthCheck) -> Assignment {
 }
 
 fn readiness(report: &AllocReport) -> Option<&CheckResult> {
-    report.tasks.values().next()?.readiness.as_ref()
+    report.tasks.values().next()?.readiness.as_deref()
 }
 
 fn not_ready(report: &AllocReport, reason: &str) -> bool {

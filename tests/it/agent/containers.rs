@@ -235,7 +235,7 @@ async fn a_batch_job_ends_with_its_tasks() {
         leader.report_that(2, "failed", |report| report.status == AllocStatus::Failed).await;
     let state = report.tasks.values().next().unwrap();
     assert_eq!((state.exit_code, state.restarts), (Some(7), 1));
-    assert_eq!(state.output_tail, "oh no\noh no");
+    assert_eq!(*state.output_tail, "oh no\noh no");
     assert!(report.message.contains("exit code 7"), "{}", report.message);
     assert_eq!(log_of(&leader, 1, LogsRequest::default()).await, ["done"]);
 }

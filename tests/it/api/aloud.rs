@@ -44,7 +44,7 @@ fn crashed(restarts: u32) -> Word {
             restarts,
             exit_code: Some(3),
             error: "exit code 3".into(),
-            output_tail: "panic: no configuration".into(),
+            output_tail: "panic: no configuration".to_owned().into(),
             ..TaskState::default()
         },
         ..Word::default()
@@ -74,7 +74,7 @@ fn fails_readiness(api: &TestApi) -> Word {
     Word {
         status: Some(AllocStatus::Running),
         health: Health::Healthy,
-        task: TaskState { readiness: Some(answer), ..TaskState::default() },
+        task: TaskState { readiness: Some(Box::new(answer)), ..TaskState::default() },
         ..Word::default()
     }
 }

@@ -19,7 +19,7 @@ fn failed() -> Word {
         task: TaskState {
             exit_code: Some(3),
             error: "exit code 3".into(),
-            output_tail: "begins\nFATAL: no config".into(),
+            output_tail: "begins\nFATAL: no config".to_owned().into(),
             ..TaskState::default()
         },
         ..Word::default()

@@ -71,7 +71,7 @@ async fn an_acknowledged_report_is_in_the_state() {
         let sequence = agent.report(&[report.clone()]).await;
         agent.acknowledged(sequence).await;
         let state = server.consensus.views().borrow().state.clone();
-        assert_eq!(state.alloc(order.id).unwrap().message, report.message.as_str().into());
+        assert_eq!(*state.alloc(order.id).unwrap().message, report.message.as_str().into());
     }
     // Many at once: the last word counts, and its acknowledgement is for all.
     let mut last = 0;
@@ -82,7 +82,7 @@ async fn an_acknowledged_report_is_in_the_state() {
     }
     agent.acknowledged(last).await;
     let state = server.consensus.views().borrow().state.clone();
-    assert_eq!(state.alloc(order.id).unwrap().message, "report 99".into());
+    assert_eq!(*state.alloc(order.id).unwrap().message, "report 99".into());
 }
 
 #[tokio::test(flavor = "multi_thread")]

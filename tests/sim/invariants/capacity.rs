@@ -10,7 +10,7 @@ pub fn check(index: u64, state: &State) {
         for alloc in state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
             used.reserve(alloc);
             ports += alloc.reserved_ports.len();
-            for device in &alloc.grant.gpus {
+            for device in alloc.grant.gpus.iter() {
                 gpus[*device as usize] += alloc.reserved.gpu_milli_each();
             }
         }

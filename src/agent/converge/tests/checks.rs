@@ -57,7 +57,7 @@ fn readiness_decides_who_is_called_and_restarts_nothing() {
         since: Timestamp(9000),
         failures: None,
     };
-    assert_eq!((&state(&bench).readiness, state(&bench).restarts), (&Some(result), 0));
+    assert_eq!((&state(&bench).readiness, state(&bench).restarts), (&Some(Box::new(result)), 0));
     readiness(&mut bench, 1, CheckOutcome::Passes);
     assert!(bench.report(1).ready && bench.report(1).message.is_empty());
     // A new run is not ready before it says so.

@@ -36,7 +36,7 @@ fn an_unhealthy_service_fails_the_step_with_its_output() {
     let report = bench.report(1);
     assert_eq!((report.status, bench.world.started), (AllocStatus::Failed, 1));
     assert!(report.message.starts_with("web: ") && report.message.contains("refused"));
-    assert_eq!(report.tasks[&key(1, "web").task].output_tail, "its last words");
+    assert_eq!(report.tasks[&key(1, "web").task].output_tail.as_str(), "its last words");
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Cluster {
                 task.exits.get_or_insert_default().record(exit.clone(), reason == "out of memory");
                 task.restarts += u32::from(status == AllocStatus::Running);
             }
-            task.output_tail = "panic: no database".to_owned();
+            *task.output_tail = "panic: no database".to_owned();
         });
     }
 

@@ -16,7 +16,7 @@ fn started(keys: &str) -> Played {
 
 /// Reports the totals of an attempt; returns the number of events on budgets.
 pub(super) fn spend(played: &mut Played, id: AllocId, status: AllocStatus, usage: &str) -> usize {
-    let task = TaskState { usage: parse_usage(usage).0, ..TaskState::default() };
+    let task = TaskState { usage: parse_usage(usage).0.into(), ..TaskState::default() };
     let reports = vec![AllocReport {
         id,
         generation: u64::MAX,

@@ -166,7 +166,7 @@ impl Log {
         let state = TaskState {
             started_at: Some(self.now),
             exit_code: (status == AllocStatus::Failed).then_some(1),
-            outputs: outputs.collect(),
+            outputs: outputs.collect::<std::collections::BTreeMap<String, String>>().into(),
             ..TaskState::default()
         };
         (status != alloc.status).then(|| AllocReport {

@@ -1,0 +1,147 @@
+//! Applies the reports of agents to their allocations.
+
+use super::truncate;
+use crate::limits::{
+    EXIT_REASON_BYTES_MAX, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RUN_VALUES_BYTES_MAX,
+};
+use crate::model::allocation::{AllocReport, AllocStatus, Desired, TaskState};
+use crate::model::name::NodeName;
+use crate::model::reason::Reason;
+use crate::state::{AllocChange, ApplyContext, Rejected, RejectedCode, Reply, cost};
+
+impl ApplyContext<'_> {
+    pub(crate) fn report_allocs(
+        &mut self,
+        node: &NodeName,
+        agent_id: u64,
+        reports: &[AllocReport],
+    ) -> Result<Reply, Rejected> {
+        match self.state.nodes.get(node) {
+            None => return Err(Rejected::not_found("node", node)),
+            Some(known) if known.agent_id != agent_id => {
+                let message = format!("node {node} has registered with another agent since");
+                return Err(Rejected::new(RejectedCode::Conflict, message));
+            }
+            Some(_) => {}
+        }
+        self.work.add_each(reports.len(), cost::ROW);
+        for report in reports {
+            self.report_alloc(node, report);
+        }
+        Ok(Reply::Done)
+    }
+
+    fn report_alloc(&mut self, node: &NodeName, report: &AllocReport) {
+        let Some(known) = self.state.allocs.get(&report.id) else { return };
+        let stale = known.ended() || known.node != *node;
+        let nonsense = matches!(report.status, AllocStatus::Pending | AllocStatus::Lost);
+        // The agent acted on an older order, and will report again for the newer one.
+        let outdated = report.generation < known.grant.generation;
+        if stale || nonsense || outdated {
+            return;
+        }
+        let before = known.clone();
+        let mut alloc = (*before).clone();
+        let at = self.stamp.at;
+        alloc.status = report.status;
+        alloc.health = report.health;
+        alloc.message = Reason::Text(truncate(&report.message, MESSAGE_BYTES_MAX)).into();
+        let spec = self.state.spec_of(&alloc).cloned();
+        alloc.tasks = report
+            .tasks
+            .iter()
+            .filter(|(name, _)| {
+                spec.as_ref().is_none_or(|spec| spec.tasks.iter().any(|task| task.name == **name))
+            })
+            .map(|(name, task)| (name.clone(), truncate_task_state(task)))
+            .collect();
+        if before.status != alloc.status {
+            alloc.changed_at = at;
+        }
+        if before.health != alloc.health {
+            alloc.health_since = at;
+        }
+        alloc.ready = report.ready && alloc.status == AllocStatus::Running;
+        if before.ready != alloc.ready {
+            alloc.ready_since = at;
+        }
+        let cause = alloc.message.clone();
+        // Only changes that are visible to users are added to the history.
+        let change = if before.status != alloc.status {
+            self.add_note(&mut alloc, Reason::Status { status: report.status, cause });
+            Some(AllocChange::Status)
+        } else if before.restarts() != alloc.restarts() {
+            self.add_note(&mut alloc, Reason::Restarted { cause: Box::new((*cause).clone()) });
+            Some(AllocChange::Restarted)
+        } else if before.health != alloc.health {
+            self.add_note(&mut alloc, Reason::Health { health: report.health, cause });
+            Some(AllocChange::Health)
+        } else if before.ready != alloc.ready {
+            let ready = alloc.ready;
+            self.add_note(&mut alloc, Reason::Ready { ready, cause });
+            Some(AllocChange::Health)
+        } else if before.message != alloc.message {
+            self.add_note(&mut alloc, (*cause).clone());
+            Some(AllocChange::Message)
+        } else if before.tasks != alloc.tasks {
+            Some(AllocChange::Message)
+        } else {
+            None
+        };
+        let Some(change) = change else { return };
+        let (id, job) = (alloc.id, alloc.job.clone());
+        let message = match alloc.desired {
+            Desired::Stop(why) if change == AllocChange::Health && !self.state.is_format_2() => {
+                Reason::Stopping { cause: Box::new(why.into()) }
+            }
+            _ => (*alloc.message).clone(),
+        };
+        let status = alloc.status;
+        let version = alloc.version;
+        // It is ready for the first time: `ready_since` is still the time of its placement.
+        let first_ready = alloc.ready && !before.ready && before.ready_since == before.created_at;
+        let runs = status == AllocStatus::Running;
+        if alloc.began_at.is_none()
+            && (runs || alloc.tasks.values().any(|task| task.started_at.is_some()))
+        {
+            alloc.began_at = Some(at);
+            self.record_home(&alloc);
+            spec.iter().for_each(|spec| self.record_volume_node(&alloc, spec));
+        }
+        spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
+        self.record_exits(&before, &alloc);
+        let has_outcome = status.ended() || alloc.grant.attempt.is_some();
+        self.state.put_alloc(alloc);
+        self.emit_alloc(id, change, &message);
+        if has_outcome {
+            self.update_batch_outcome(id);
+        }
+        if first_ready {
+            self.record_deployment_progress(&job, version);
+        }
+    }
+}
+
+fn truncate_task_state(task: &TaskState) -> TaskState {
+    let outputs: usize = task.outputs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let outputs =
+        if outputs <= RUN_VALUES_BYTES_MAX { task.outputs.clone() } else { Default::default() };
+    let mut exits = task.exits.clone();
+    exits.iter_mut().for_each(|exits| exits.truncate());
+    TaskState {
+        outputs,
+        exits,
+        scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX).into(),
+        image: task.image.clone().map(|image| Box::new(image.bounded())),
+        question: task.question.as_ref().map(|question| Box::new(question.bounded())),
+        usage: task.usage.bounded().into(),
+        error: truncate(&task.error, MESSAGE_BYTES_MAX),
+        output_tail: truncate_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX).into(),
+        ..task.clone()
+    }
+}
+
+/// The last `max` bytes at most, without splitting a character.
+fn truncate_front(text: &str, max: usize) -> String {
+    text[text.ceil_char_boundary(text.len().saturating_sub(max))..].to_owned()
+}
