@@ -41,7 +41,7 @@ pub struct ApplyOutcome {
     /// The reply for the caller.
     pub reply: Result<Reply, Rejected>,
     /// The changes in order; empty if the command was refused.
-    pub events: Vec<EventRecord>,
+    pub events: Vec<Arc<EventRecord>>,
     /// The [work] that it took.
     pub work: u64,
     /// Whether the rest of it is in the backlog.
@@ -217,7 +217,7 @@ impl State {
 pub(super) struct ApplyContext<'s> {
     pub(super) state: &'s mut State,
     pub(super) stamp: Stamp,
-    events: Vec<EventRecord>,
+    events: Vec<Arc<EventRecord>>,
     /// Its pending follow-ups; the last one is next.
     pub(super) follow_ups: Vector<Arc<FollowUp>>,
     /// Its work so far, which is exceeded when the rest has to wait for another entry.
@@ -390,11 +390,12 @@ impl ApplyContext<'_> {
         }
         self.work.add(cost::EVENT + work::of(&event));
         self.state.next_event += 1;
-        let record = EventRecord { index: self.state.next_event, at: self.stamp.at, event };
+        let record =
+            Arc::new(EventRecord { index: self.state.next_event, at: self.stamp.at, event });
         if self.state.events.len() >= EVENTS_KEPT {
             self.state.events.pop_front();
         }
-        self.state.events.push_back(Arc::new(record.clone()));
+        self.state.events.push_back(record.clone());
         self.events.push(record);
     }
 }

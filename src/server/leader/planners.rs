@@ -147,6 +147,7 @@ impl PlanningLoop {
                     .map_or(sweep_at, |delay| sweep_at.min(now + delay.as_duration()))
                     .min(judge_at)
             };
+            drop(view);
             tokio::select! {
                 changed = event_views.changed(), if wait_until != not_before => {
                     if changed.is_err() {

@@ -94,13 +94,14 @@ proptest! {
         let mut state = State::default();
         let raises = |command: &Command| matches!(command, Command::RaiseFormat { format: THIRD.. });
         for command in commands.into_iter().filter(|command| !raises(command)) {
-            let mut events = run(&mut state, [command]).remove(0).events;
+            let records = run(&mut state, [command]).remove(0).events;
+            let mut events: Vec<_> = records.iter().map(|record| record.event.clone()).collect();
             let notes = state.allocs().flat_map(|alloc| &alloc.notes).map(|note| &note.text);
             let mut all = notes
                 .chain(state.allocs().map(|alloc| &*alloc.message))
                 .chain(state.nodes().map(|node| &node.reason))
                 .chain(state.deployments().map(|deployment| &deployment.reason))
-                .chain(events.iter_mut().filter_map(|record| Some(&*record.event.reason_mut()?)));
+                .chain(events.iter_mut().filter_map(|event| Some(&*event.reason_mut()?)));
             prop_assert_eq!(all.find(|reason| !reason.is_text()), None);
         }
     }
