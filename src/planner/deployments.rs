@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Pass;
 use super::dependencies::waits_for;
 use super::progress::{
-    self, deadline, is_settled, is_unpromoted, never_fails, promotable_since,
+    self, SettledReplicas, deadline, is_unpromoted, never_fails, promotable_since,
     replaces_healthy_version,
 };
 use super::replicas::system_nodes;
@@ -126,6 +126,7 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
     let (mut old, mut stay) = (0, false);
     // Nodes on which a system job stays as it is because the new version's images can't be had.
     let mut unfetched = 0;
+    let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
     for alloc in pass.state.allocs_of(id).filter(|alloc| alloc.is_active()) {
         if !job.runs_current(alloc.version) {
             // A replica of a system job stays as it is if its node is not eligible for new work.
@@ -138,7 +139,7 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
             unfetched += usize::from(fails);
             old += usize::from(!stays && !fails);
             stay |= stays;
-        } else if is_settled(pass.state, pass.inputs.now, job, alloc) {
+        } else if settled.contains(alloc) {
             places.insert(alloc.index);
             nodes.insert(&alloc.node);
         }
@@ -261,11 +262,12 @@ fn failed_replica(
     let of_this = |alloc: &Allocation| {
         job.runs_current(alloc.version) && alloc.created_at >= deployment.started_at
     };
+    let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
     // Only replicas that stayed ready count, since one that exits at once may be ready for a
     // moment.
-    let others_do = state.allocs_of(id).any(|alloc| {
-        of_this(alloc) && alloc.is_active() && is_settled(pass.state, pass.inputs.now, job, alloc)
-    });
+    let others_do = state
+        .allocs_of(id)
+        .any(|alloc| of_this(alloc) && alloc.is_active() && settled.contains(alloc));
     if !others_do && let Some((index, node, why)) = pass.fetch_failure(id, job) {
         let (job, cause) = (id.clone().into(), Box::new(why.into()));
         return Some(Reason::ReplicaFailed { job, index, node: node.clone(), cause });

@@ -1,6 +1,7 @@
 //! The progress of a deployment: what it is waiting for, since when, and until when. Planners and
 //! users get the same answer.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dependencies::{unblocked_since, waits_for};
@@ -51,11 +52,18 @@ pub fn progress(
     let id = &deployment.job;
     let wanted = super::desired_replicas(state, job);
     let mut progress = ProgressReport { wanted, updated: 0, ready: 0, old: 0, waits: None };
+    let settled = SettledReplicas::new(state, now, job);
+    if !deployment.active()
+        && state.is_steady(id, job)
+        && settled.is_proven(id, job.current().version)
+    {
+        return ProgressReport { updated: job.replicas(), ready: job.replicas(), ..progress };
+    }
     let mut coming: Option<&Allocation> = None;
     for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active()) {
         if !job.runs_current(alloc.version) {
             progress.old += 1;
-        } else if is_settled(state, now, job, alloc) {
+        } else if settled.contains(alloc) {
             progress.updated += 1;
             progress.ready += 1;
         } else {
@@ -69,27 +77,47 @@ pub fn progress(
     progress
 }
 
-/// Maximum number of other replicas that are checked for one that has passed `min_healthy`. When
-/// thousands start at once, none has at first, and the search would be quadratic. Internal.
+/// Maximum number of other replicas that are checked for one that has passed `min_healthy`.
+/// Internal.
 const PROVEN_BY_MAX: usize = 100;
 
-/// Whether a replica counts: it has been ready for `min_healthy`. If the job has no check, that
-/// time only detects containers that exit at once, and one replica that passed it is enough for the
-/// whole version.
-pub(super) fn is_settled(state: &State, now: Timestamp, job: &Job, alloc: &Allocation) -> bool {
-    let spec = job.spec();
-    let for_long = |alloc: &Allocation| {
-        alloc.available() && now.since(alloc.ready_since) >= spec.update.min_healthy
-    };
-    if for_long(alloc) || !alloc.available() {
-        return alloc.available();
+/// Decides which replicas of a job count: those that have been ready for `min_healthy`. If the job
+/// has no check, that time only detects containers that exit at once, and one replica that passed it
+/// is enough for the whole version.
+pub(super) struct SettledReplicas<'s> {
+    state: &'s State,
+    now: Timestamp,
+    job: &'s Job,
+    /// The versions of which a replica has passed it.
+    proven: OnceCell<BTreeSet<u64>>,
+}
+
+impl<'s> SettledReplicas<'s> {
+    pub(super) fn new(state: &'s State, now: Timestamp, job: &'s Job) -> Self {
+        Self { state, now, job, proven: OnceCell::new() }
     }
-    spec.update.min_healthy == spec.min_healthy_default()
-        && state
-            .newest_of(&alloc.job)
-            .filter(|other| other.is_active())
-            .take(PROVEN_BY_MAX)
-            .any(|other| for_long(other) && job.runs_alike(other.version, alloc.version))
+
+    pub(super) fn contains(&self, alloc: &Allocation) -> bool {
+        self.has_passed(alloc) || (alloc.available() && self.is_proven(&alloc.job, alloc.version))
+    }
+
+    fn has_passed(&self, alloc: &Allocation) -> bool {
+        alloc.available() && self.now.since(alloc.ready_since) >= self.job.spec().update.min_healthy
+    }
+
+    /// Whether each ready replica of a version counts.
+    fn is_proven(&self, id: &JobId, version: u64) -> bool {
+        let spec = self.job.spec();
+        if spec.update.min_healthy != spec.min_healthy_default() {
+            return false;
+        }
+        let proven = self.proven.get_or_init(|| {
+            let active = self.state.newest_of(id).filter(|alloc| alloc.is_active());
+            let passed = active.take(PROVEN_BY_MAX).filter(|alloc| self.has_passed(alloc));
+            passed.map(|alloc| alloc.version).collect()
+        });
+        proven.iter().any(|other| self.job.runs_alike(*other, version))
+    }
 }
 
 /// How long an old replica that was ready may be unready before it can be stopped without loss. If
@@ -315,10 +343,11 @@ pub(super) fn promotable_since(
     deployment: &Deployment,
 ) -> Option<Timestamp> {
     let mut ready: BTreeMap<u32, Timestamp> = BTreeMap::new();
+    let settled = SettledReplicas::new(state, now, job);
     // Replicas beyond the desired number are being stopped.
     let has_place = |index: u32| job.spec().kind == JobKind::System || index < job.replicas();
     for alloc in state.allocs_of(&deployment.job).filter(|alloc| has_place(alloc.index)) {
-        if job.runs_current(alloc.version) && is_settled(state, now, job, alloc) {
+        if job.runs_current(alloc.version) && settled.contains(alloc) {
             let at = now.min(alloc.ready_since + job.spec().update.min_healthy);
             let first = ready.entry(alloc.index).or_insert(at);
             *first = at.min(*first);

@@ -30,8 +30,8 @@ const ROW_BYTES: usize = 64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QueueRank {
     priority: Reverse<u8>,
-    /// Replicas that are bound to a node come first, since others can go elsewhere; and those that
-    /// were stopped for a new version.
+    /// Replicas that are bound to a node come first, since others can go elsewhere; those that
+    /// were stopped for a new version; and the missing runs of a gang, for which its others wait.
     anywhere: bool,
     in_time: bool,
 }
@@ -90,6 +90,7 @@ fn build_queues<'s>(state: &'s State, requests: &'s [PlacementRequest<'s>]) -> Q
         let mut overdue =
             seen.insert(first.id).then(|| overdue_since(state, first, since)).flatten();
         let gang = first.spec.placement.gang.then_some(requests);
+        let completes_gang = gang.is_some() && state.live_count(first.id) > 0;
         for request in if gang.is_some() { &requests[..1] } else { requests } {
             let since = request.step.map_or(since, |_| waiting_since(state, request));
             let overdue = overdue.take();
@@ -99,7 +100,10 @@ fn build_queues<'s>(state: &'s State, requests: &'s [PlacementRequest<'s>]) -> Q
             let made_way = request.previous.is_some_and(was_stopped_for_update);
             let rank = QueueRank {
                 priority: Reverse(if ahead { u8::MAX } else { request.spec.priority }),
-                anywhere: request.node.is_none() && request.home(state).is_none() && !made_way,
+                anywhere: request.node.is_none()
+                    && request.home(state).is_none()
+                    && !made_way
+                    && !completes_gang,
                 in_time: overdue.is_none(),
             };
             queue.push_back(QueueEntry { request, gang, rank, since, overdue });

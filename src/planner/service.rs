@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Pass;
 use super::dependencies::waits_for;
 use super::deployments::{DeploymentMode, mode};
-use super::progress::{expendable_at, is_settled, is_unpromoted};
+use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{RescheduleTime, is_backing_off, reschedule_time, was_stopped_for_update};
 use super::scheduler::{PlacementRequest, refusal_when_empty};
@@ -54,6 +54,7 @@ struct ServicePass<'p, 's> {
     job: &'s Job,
     deployment: Option<&'s Deployment>,
     mode: DeploymentMode,
+    settled: SettledReplicas<'s>,
     /// The current version can't start yet.
     blocked: bool,
     desired: u32,
@@ -76,12 +77,14 @@ impl<'s> ServicePass<'_, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
         let (ready, in_flight, successors) = (0, 0, 0);
+        let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
         ServicePass {
             pass,
             id,
             job,
             deployment,
             mode,
+            settled,
             blocked: waits,
             desired: wanted,
             ready,
@@ -96,7 +99,7 @@ impl<'s> ServicePass<'_, 's> {
     }
 
     fn is_settled(&self, alloc: &Allocation) -> bool {
-        is_settled(self.pass.state, self.pass.inputs.now, self.job, alloc)
+        self.settled.contains(alloc)
     }
 
     /// Whether an allocation receives traffic.

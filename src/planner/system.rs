@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Pass;
 use super::dependencies::waits_for;
 use super::deployments::{DeploymentMode, mode};
-use super::progress::{expendable_at, is_settled};
+use super::progress::{SettledReplicas, expendable_at};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{
     RescheduleTime, is_backing_off, reschedule_time, system_nodes, was_stopped_for_update,
@@ -193,13 +193,14 @@ fn roll<'s>(
             .node(node)
             .is_some_and(|node| node.is_schedulable() && (at_all == usize::MAX || fits(node)))
     };
+    let settled = SettledReplicas::new(pass.state, now, job);
     for (_, copy) in copies.iter().filter(|(node, _)| takes(node)) {
         let live = &copy.live;
         let new = live.iter().any(|alloc| alloc.is_active() && job.runs_current(alloc.version));
         let leaving = live.iter().any(|alloc| !alloc.is_active());
         let unsettled = live.iter().any(|alloc| {
             let old = !job.runs_current(alloc.version);
-            !(alloc.available() && (old || is_settled(pass.state, now, job, alloc)))
+            !(alloc.available() && (old || settled.contains(alloc)))
         });
         touched += usize::from(new || leaving);
         in_flight += usize::from(unsettled);

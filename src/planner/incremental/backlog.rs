@@ -32,10 +32,10 @@ struct Shape {
 #[derive(Default)]
 pub(super) struct Selection {
     pub(super) jobs: BTreeSet<JobId>,
-    /// Those of each shape or project that has further jobs.
+    /// Those of each shape that has further jobs.
     pub(super) prefixes: Vec<BTreeSet<JobId>>,
-    /// Whether jobs were left out because of the size of the pass.
-    pub(super) is_full: bool,
+    /// Those of each project whose further jobs were left out because of the size of the pass.
+    pub(super) project_prefixes: Vec<BTreeSet<JobId>>,
 }
 
 #[derive(Default)]
@@ -45,6 +45,8 @@ pub(super) struct Backlog {
     /// The shapes that are not blocked, with the number of jobs to try next.
     active: BTreeMap<ShapeKey, usize>,
     with_companions: BTreeSet<ShapeKey>,
+    /// Added to the size of the next pass.
+    extra_replicas: usize,
 }
 
 impl Backlog {
@@ -145,9 +147,16 @@ impl Backlog {
         free.fold(Resources::default(), Resources::plus).lacks(wanted).is_none()
     }
 
+    /// Doubles the size of a pass while jobs that can't be placed fill it. They may be unblocked
+    /// before each pass, and would starve those behind them.
+    pub(super) fn resize_pass(&mut self, is_stalled: bool) {
+        self.extra_replicas = if is_stalled { 2 * self.extra_replicas + PASS_REPLICAS } else { 0 };
+    }
+
     /// The first jobs of each project, as many as one pass should place.
     pub(super) fn select(&mut self, state: &State, now: Timestamp) -> Selection {
         let mut selection = Selection::default();
+        let size = PASS_REPLICAS + self.extra_replicas;
         let mut projects: BTreeMap<&ProjectName, Vec<_>> = BTreeMap::new();
         for (key, window) in &mut self.active {
             let Some(known) = self.shapes.get(key) else { continue };
@@ -159,7 +168,7 @@ impl Backlog {
                 let rank = job.map(|job| shape::rank(state, id, job, now));
                 projects.entry(&id.project).or_default().push((rank, id, cost));
                 // One more than fits, which shows below that the project has further jobs.
-                if total >= PASS_REPLICAS {
+                if total >= size {
                     break;
                 }
                 total += cost;
@@ -169,14 +178,13 @@ impl Backlog {
             }
             *window = window.saturating_mul(WINDOW);
         }
-        let budget = PASS_REPLICAS.div_ceil(projects.len().max(1));
+        let budget = size.div_ceil(projects.len().max(1));
         for mut queue in projects.into_values() {
             queue.sort_unstable();
             let (mut taken, mut total) = (BTreeSet::new(), 0);
             for (_, id, cost) in queue {
                 if total >= budget {
-                    selection.prefixes.push(taken.clone());
-                    selection.is_full = true;
+                    selection.project_prefixes.push(taken.clone());
                     break;
                 }
                 total += cost;

@@ -140,8 +140,9 @@ impl DirtySet {
         }
         for &id in placed.union(&reported) {
             let delay = report_delay(state, id);
-            let is_partial =
-                placed.contains(id) && state.job(id).is_some_and(|job| demand(state, id, job) > 0);
+            let is_partial = placed.contains(id)
+                && (state.job(id).is_some_and(|job| demand(state, id, job) > 0)
+                    || state.runs().ready(id).next().is_some());
             if delay == Millis(0) || is_partial {
                 changed.insert(id);
             } else {

@@ -42,6 +42,10 @@ pub struct Planner {
     scope: PlanScope,
 }
 
+fn is_being_freed(unplaced: &Unplaced) -> bool {
+    matches!(unplaced.refusals.most_frequent(), Some(NodeRefusal::BeingFreed { .. }))
+}
+
 impl Planner {
     /// Reads the events since the last call.
     pub fn observe(&mut self, state: &State, now: Timestamp) {
@@ -125,7 +129,23 @@ impl Planner {
         }
         let placed = order::last_rows(&plan.commands);
         let end_of = |jobs: &BTreeSet<JobId>| jobs.iter().filter_map(|id| placed.get(id)).max();
-        let end = selection.prefixes.iter().filter_map(end_of).min().copied().unwrap_or(usize::MAX);
+        let prefixes = selection.prefixes.iter().chain(&selection.project_prefixes);
+        let mut end = prefixes.filter_map(end_of).min().copied().unwrap_or(usize::MAX);
+        let mut is_stalled = false;
+        for jobs in &selection.project_prefixes {
+            let unplaced: Vec<_> = jobs.iter().filter_map(|id| plan.unplaced.get(id)).collect();
+            if unplaced.iter().copied().any(is_being_freed) {
+                continue;
+            }
+            is_stalled |= !unplaced.is_empty();
+            if !jobs.iter().any(|id| placed.contains_key(id)) {
+                // The project's next job may come before all that were placed.
+                (end, is_stalled) = (0, true);
+            }
+        }
+        if !self.scope.jobs.is_empty() {
+            self.backlog.resize_pass(is_stalled);
+        }
         if placed.iter().any(|(id, last)| *last > end && !overtaking.contains(id)) {
             order::truncate(&mut plan.commands, end, &overtaking);
             // The dropped placements may have been the cause.
@@ -187,7 +207,10 @@ impl Planner {
         if !selection.jobs.is_empty() && std::mem::take(&mut self.dirty.nodes_changed) {
             selection.jobs.extend(self.system_jobs.iter().cloned());
         }
-        if small.is_empty() || !selection.is_full || !self.backlog.has_ample_capacity(state) {
+        if small.is_empty()
+            || selection.project_prefixes.is_empty()
+            || !self.backlog.has_ample_capacity(state)
+        {
             small.clear();
         }
         let mut cost = 0;
@@ -215,9 +238,7 @@ impl Planner {
             let pending = unplaced.filter(|unplaced| unplaced.is_capacity_pending());
             unblock |= self.expecting.remove(id).is_some_and(|known| Some(&known) != pending);
             self.expecting.extend(pending.map(|pending| (id.clone(), pending.clone())));
-            let is_refused = unplaced.is_some_and(|unplaced| {
-                !matches!(unplaced.refusals.most_frequent(), Some(NodeRefusal::BeingFreed { .. }))
-            });
+            let is_refused = unplaced.is_some_and(|unplaced| !is_being_freed(unplaced));
             match state.job(id).filter(|_| is_refused) {
                 None => self.backlog.remove(id),
                 // Its own replicas may be the cause, which says nothing about its shape.

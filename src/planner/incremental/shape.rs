@@ -88,6 +88,7 @@ pub(super) fn rank(
     let may_be_ahead = placed + Millis(OVERDUE_MS) <= now
         || job.spec().kind == JobKind::System
         || !job.homes.is_empty()
+        || (job.spec().placement.gang && state.live_count(id) > 0)
         || (job.versions.len() > 1 && state.ended_count(id) > 0);
     (Reverse(job.spec().priority), !may_be_ahead, since)
 }

@@ -165,6 +165,9 @@ impl<'s> Fleet<'s> {
         }
         let left = request.replaced().and_then(|alloc| job.spread.remove(&self.view.nodes, alloc));
         self.changes.extend(left);
+        if let Some(ranking) = job.searches.ranking.as_mut().filter(|_| left.is_some()) {
+            ranking.index = None;
+        }
         if left.is_some() && request.spec.placement.limits_values() {
             job.searches = NodeSearches::default();
         }

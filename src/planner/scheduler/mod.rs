@@ -9,6 +9,7 @@ mod fleet;
 mod fragmentation;
 mod gang;
 mod gpus;
+mod group_index;
 mod node_table;
 mod occupants;
 mod ports;

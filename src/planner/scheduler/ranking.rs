@@ -6,11 +6,15 @@
 
 use super::fleet::{Fleet, FleetJobView};
 use super::gpus::{GpuScorer, has_devices};
+use super::group_index::{GroupIndex, GroupWinner};
 use super::node_table::NodeIndex;
 use super::{PlacementRequest, score};
 
 /// The score of a node that can't take the replica.
 const REFUSED: f64 = f64::NEG_INFINITY;
+
+/// From this number of groups, an index is faster than a look at each.
+const INDEX_THRESHOLD: usize = 32;
 
 /// Upper bounds of the scores of a job's nodes.
 pub(super) struct NodeRanking {
@@ -18,6 +22,8 @@ pub(super) struct NodeRanking {
     trees: Vec<TournamentTree>,
     /// How many of the fleet's changes are included.
     seen: usize,
+    /// Valid while no group loses a replica.
+    pub(super) index: Option<GroupIndex>,
 }
 
 /// Element `i` is the larger of `2i` and `2i + 1`; the second half has the scores.
@@ -51,6 +57,16 @@ impl TournamentTree {
         at - half
     }
 
+    fn group_winner(&self, job: &FleetJobView<'_>, group: usize) -> Option<GroupWinner> {
+        let group = &job.suitable.groups[group];
+        (self.top() > REFUSED).then(|| GroupWinner {
+            alike: job.spread.alike(group.nodes[0]),
+            preference: group.preference,
+            score: self.top(),
+            node: group.nodes[self.winner()],
+        })
+    }
+
     fn get(&self, position: usize) -> f64 {
         self.0[self.0.len() / 2 + position]
     }
@@ -72,12 +88,65 @@ impl<'s> Fleet<'s> {
         job: &mut FleetJobView<'s>,
         request: &PlacementRequest<'s>,
     ) -> Option<NodeIndex> {
+        // With several subjects, each placement would change a large part of the index.
+        let is_indexed = job.suitable.groups.len() >= INDEX_THRESHOLD
+            && job.searches.ranking.is_some()
+            && request.spec.placement.spread.len() == 1
+            && request.replaced().is_none();
         let mut ranking = self.current_ranking(job, request);
+        let best = if is_indexed {
+            self.search_index(job, request, &mut ranking)
+        } else {
+            ranking.index = None;
+            self.search_groups(job, request, &mut ranking)
+        };
+        job.searches.ranking = Some(ranking);
+        best
+    }
+
+    fn search_index(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        ranking: &mut NodeRanking,
+    ) -> Option<NodeIndex> {
+        let NodeRanking { trees, index, .. } = ranking;
+        let index = index.get_or_insert_with(|| {
+            let mut index = GroupIndex::new(trees.len());
+            for (group, tree) in trees.iter().enumerate() {
+                index.set(group, tree.group_winner(job, group));
+            }
+            index
+        });
+        loop {
+            let (group, winner) = index.best(|one| {
+                score::group_score(job.spread.spread_score(one.alike), one.preference) + one.score
+            })?;
+            let tree = &mut trees[group];
+            if winner.alike == job.spread.alike(winner.node) {
+                let exact = self.exact_score(job, request, winner.node);
+                if exact >= winner.score {
+                    return Some(winner.node);
+                }
+                tree.set(tree.winner(), exact);
+            }
+            index.set(group, tree.group_winner(job, group));
+        }
+    }
+
+    fn search_groups(
+        &mut self,
+        job: &mut FleetJobView<'s>,
+        request: &PlacementRequest<'s>,
+        ranking: &mut NodeRanking,
+    ) -> Option<NodeIndex> {
         let mut best: Option<(f64, NodeIndex)> = None;
         for (number, tree) in ranking.trees.iter_mut().enumerate() {
             let group = &job.suitable.groups[number];
-            let worth =
-                score::group_score(job.spread.spread_score(group.nodes[0]), group.preference);
+            let worth = score::group_score(
+                job.spread.spread_score(job.spread.alike(group.nodes[0])),
+                group.preference,
+            );
             while tree.top() > REFUSED && best.is_none_or(|(top, _)| worth + tree.top() >= top) {
                 let position = tree.winner();
                 let (total, at) = (worth + tree.top(), job.suitable.groups[number].nodes[position]);
@@ -92,7 +161,6 @@ impl<'s> Fleet<'s> {
                 tree.set(position, exact);
             }
         }
-        job.searches.ranking = Some(ranking);
         best.map(|(_, at)| at)
     }
 
@@ -106,9 +174,13 @@ impl<'s> Fleet<'s> {
             for change in ranking.seen..seen {
                 let at = self.changes[change];
                 if let Some((group, position)) = job.suitable.positions[at] {
-                    let bound =
-                        self.fit_bound(job, request, at) + score::apart(job.spread.count_on(at));
-                    ranking.trees[group as usize].set(position as usize, bound);
+                    let bound = self.fit_bound(job, request, at)
+                        + job.spread.apart_score(job.spread.count_on(at));
+                    let group = group as usize;
+                    ranking.trees[group].set(position as usize, bound);
+                    if let Some(index) = &mut ranking.index {
+                        index.set(group, ranking.trees[group].group_winner(job, group));
+                    }
                 }
             }
             return NodeRanking { seen, ..ranking };
@@ -121,10 +193,10 @@ impl<'s> Fleet<'s> {
         for (at, count) in job.spread.counts() {
             if let Some((group, position)) = suitable.positions[at] {
                 let (tree, position) = (&mut trees[group as usize], position as usize);
-                tree.set(position, tree.get(position) + score::apart(count));
+                tree.set(position, tree.get(position) + job.spread.apart_score(count));
             }
         }
-        NodeRanking { trees, seen }
+        NodeRanking { trees, seen, index: None }
     }
 
     /// At least the score for how well the replica fills a node. This is the loop over all nodes.
@@ -179,7 +251,7 @@ impl<'s> Fleet<'s> {
             } else {
                 self.fit_bound(job, request, at)
             };
-        exact += score::apart(job.spread.count_on(at));
+        exact += job.spread.apart_score(job.spread.count_on(at));
         let node = &self.view.nodes[at];
         if !job.spread.fits_together(node, self.view.loads[at].free) {
             exact -= score::GROUP_MISFIT_PENALTY;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::node_table::{Domains, JobPresence, NodeIndex, NodeTable};
 use super::refusal::refusal_of_job;
-use super::{NodeRefusal, PlacementRequest};
+use super::{NodeRefusal, PlacementRequest, score};
 use crate::model::allocation::Allocation;
 use crate::model::constraint::NodeProperty;
 use crate::model::job::{JobKind, JobSpec};
@@ -265,9 +265,22 @@ impl<'s> ReplicaSpread<'s> {
         self.nodes.iter().map(|(at, count)| (*at, *count))
     }
 
+    /// The score of a node with this many replicas. Runs with GPUs are packed instead, since they
+    /// would leave a rest on every node.
+    pub(super) fn apart_score(&self, replicas: u32) -> f64 {
+        let is_packed = self.size.gpu_devices() > 0
+            && self.spread.is_empty()
+            && !matches!(self.spec.kind, JobKind::Service { .. });
+        if is_packed { 0.0 } else { score::apart(replicas) }
+    }
+
+    /// The replicas that have the same value as a node, summed over the subjects of `spread`.
+    pub(super) fn alike(&self, at: NodeIndex) -> u32 {
+        self.spread.iter().map(|counts| counts.beside(at)).sum()
+    }
+
     /// 0 if no replica has the same value, -1 for each subject in which all have.
-    pub(super) fn spread_score(&self, at: NodeIndex) -> f64 {
-        let alike: u32 = self.spread.iter().map(|counts| counts.beside(at)).sum();
+    pub(super) fn spread_score(&self, alike: u32) -> f64 {
         -f64::from(alike) / f64::from(self.total.max(1))
     }
 }

@@ -2,8 +2,11 @@
 
 use super::shares::{cores, limits, work};
 use super::*;
+use crate::jobfile::{Format, read};
 use crate::model::constraint::NodeProperty;
+use crate::model::node::NodeSpec;
 use crate::model::placement::AvoidRule;
+use crate::state::runs::RunChange;
 
 /// A cluster with a planner that is kept. Its agents report only when a test says so.
 struct Leader {
@@ -121,6 +124,55 @@ fn a_backlog_takes_several_passes_and_small_jobs_are_served_meanwhile() {
     assert_eq!(leader.cluster.counts(["j0", "j6", "small"]), [1000, 0, 1]);
     assert_eq!(leader.settle(), 3, "large jobs are not planned for their own placements");
     assert_eq!(leader.cluster.counts(["j6"]), [1000]);
+}
+
+/// Submits jobs that fill a pass, and fit on no node.
+fn submit_oversized(leader: &mut Leader) {
+    for size in 5..10 {
+        leader.submit(cores(&format!("big{size}"), JobKind::Service { replicas: 1000 }, size, 50));
+    }
+}
+
+#[test]
+fn jobs_that_fit_nowhere_do_not_starve_those_behind_them() {
+    let mut leader = Leader::new(1);
+    submit_oversized(&mut leader);
+    leader.submit(work("web", 1, 50));
+    for _ in 0..6 {
+        leader.planner.mark_all();
+        leader.pass();
+    }
+    assert_eq!(leader.cluster.counts(["web"]), [1]);
+}
+
+#[test]
+fn jobs_that_fit_nowhere_do_not_let_a_lower_priority_overtake() {
+    let mut leader = Leader::new(1);
+    leader.cluster.create("team", limits("none", "cpu=8"));
+    submit_oversized(&mut leader);
+    leader.submit(work("web", 4, 50));
+    leader.submit(work("team/low", 4, 10));
+    leader.settle();
+    assert_eq!(leader.cluster.counts(["web", "team/low"]), [4, 0]);
+}
+
+#[test]
+fn a_large_matrix_is_placed_without_a_delay_between_passes() {
+    let mut leader = Leader::new(0);
+    for i in 0..20 {
+        let mut spec = Node::example(&format!("n{i}")).spec;
+        spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+        spec.resources = spec.resources.times(100);
+        leader.cluster.apply(Command::RegisterNode { spec });
+    }
+    let text = "{ job: w, steps: { a: { image: a, matrix: { i: '${{ 2100 }}' } } } }";
+    let spec = read(text, Format::Yaml).unwrap().remove(0);
+    let (job, (inputs, trigger, by)) = (spec.id(), Default::default());
+    leader.submit(spec);
+    let start = RunChange::Start { job, inputs, trigger, by };
+    leader.cluster.apply(Command::ChangeRuns(Box::new(start)));
+    leader.settle();
+    assert_eq!(leader.cluster.counts(["w"]), [2100]);
 }
 
 #[test]

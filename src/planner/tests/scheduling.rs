@@ -95,6 +95,72 @@ fn failed_runs_of_a_gang_are_replaced_together() {
 }
 
 #[test]
+fn the_missing_run_of_a_gang_comes_before_a_project_with_a_smaller_share() {
+    let mut cluster = with_gpus(2);
+    limit_gpus(&mut cluster, 4);
+    start(&mut cluster, [gang("a", 4).as_str()]);
+    cluster.step(|a| if a.index == 0 { AllocStatus::Failed } else { AllocStatus::Running });
+    cluster.now = cluster.now + Millis::from_secs(40);
+    assert_eq!(start(&mut cluster, ["job: b, project: ml, resources: { gpu: 1 }"]), [0]);
+    assert_eq!(cluster.running("a").len(), 4);
+}
+
+#[test]
+fn runs_with_gpus_are_packed_and_services_are_spread() {
+    for (keys, nodes) in [
+        ("completions: 4, parallelism: 4, resources: { gpu: 0.25 }", 1),
+        ("completions: 4, gang: true, resources: { gpu: 1 }", 2),
+        (
+            "completions: 4, gang: true, resources: { gpu: 1 }, placement: { spread: [node.name] }",
+            4,
+        ),
+        ("replicas: 4, resources: { gpu: 0.25 }", 4),
+    ] {
+        let mut cluster = with_gpus(4);
+        assert_eq!(start(&mut cluster, [format!("job: a, {keys}").as_str()]), [4]);
+        let used: BTreeSet<_> = cluster.state.allocs().map(|alloc| &alloc.node).collect();
+        assert_eq!(used.len(), nodes, "{keys}");
+    }
+}
+
+#[test]
+fn replicas_over_many_racks_get_the_same_nodes_at_once_as_one_by_one() {
+    let nodes = |first: u32| -> Vec<NodeName> {
+        let mut cluster = Cluster::shared(0);
+        for i in 0..50_u64 {
+            let mut spec = Node::example(&format!("n{i}")).spec;
+            spec.attributes.insert("rack".into(), format!("r{}", i % 35).as_str().into());
+            spec.resources.cpu_milli += 500 * (i % 4);
+            cluster.apply(Command::RegisterNode { spec });
+        }
+        let rules = "placement: { spread: [attr.rack], max_per_node: 2 }";
+        cluster.submit(spec_of(&format!("job: a, replicas: 0, {rules}")));
+        for replicas in first..=101 {
+            cluster.apply(Command::ScaleJob { job: "a".parse().unwrap(), replicas });
+            cluster.step(|_| AllocStatus::Running);
+        }
+        cluster.state.allocs().map(|alloc| alloc.node.clone()).collect()
+    };
+    let at_once = nodes(101);
+    assert_eq!(at_once.len(), 100);
+    assert_eq!(at_once, nodes(1));
+}
+
+#[test]
+fn a_finished_deployment_counts_the_replicas_that_are_ready_now() {
+    let mut cluster = with_gpus(2);
+    start(&mut cluster, ["job: a, replicas: 3"]);
+    cluster.live_through(Millis::from_secs(5));
+    for ready in [3, 2] {
+        let deployment = cluster.deployment("a");
+        let job = cluster.state.job(&deployment.job).unwrap();
+        let report = progress::progress(&cluster.state, cluster.now, job, &deployment);
+        assert_eq!((report.wanted, report.ready, report.waits), (3, ready, None));
+        cluster.step(|a| if a.index == 0 { AllocStatus::Failed } else { AllocStatus::Running });
+    }
+}
+
+#[test]
 fn a_new_version_of_a_gang_waits_for_all_old_runs() {
     let mut cluster = with_gpus(2);
     start(&mut cluster, [gang("a", 2).as_str()]);
