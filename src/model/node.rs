@@ -225,7 +225,9 @@ impl Node {
         Node {
             spec: NodeSpec {
                 name: name.parse().expect("a valid name"),
-                agent_id: name.bytes().fold(7, |sum, b| sum * 31 + u64::from(b)),
+                agent_id: name
+                    .bytes()
+                    .fold(7, |sum: u64, b| sum.wrapping_mul(31).wrapping_add(b.into())),
                 address: "127.0.0.1".into(),
                 class: String::new(),
                 attributes: BTreeMap::new(),

@@ -123,7 +123,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
         fn it_is_a_sorted_set_whose_clones_stay(
-            runs in prop::collection::vec((0..1000u32, 1..80u32, 0..3), 0..80),
+            runs in prop::collection::vec((0..1000u32, 1..80u32, 0..3u8), 0..80),
         ) {
             let (mut set, mut tree) = (ChunkSet::default(), BTreeSet::new());
             for (from, count, action) in runs {

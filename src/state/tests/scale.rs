@@ -44,7 +44,7 @@ fn draining_nodes_are_listed_until_they_are_eligible() {
     run(&mut state, [register("n1"), register("n2"), drain]);
     assert_eq!([names(&state), names(&reloaded(&state))], [[node()], [node()]]);
     run(&mut state, [Command::SetEligibility { node: node(), eligible: true }]);
-    assert_eq!(names(&state), []);
+    assert!(names(&state).is_empty());
 }
 
 /// The allocator's next sizes are 448, 224 and 112 bytes.
