@@ -37,6 +37,8 @@ mod runs;
 pub mod secrets;
 mod source_remote;
 mod sources;
+#[cfg(test)]
+mod tests;
 pub mod topics;
 mod traces;
 

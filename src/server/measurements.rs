@@ -29,7 +29,8 @@ use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
 use crate::env::work::{Cancellation, WorkQueue};
 use crate::limits::{
-    API_READ_TIMEOUT_MS, RPC_MESSAGE_BYTES_MAX, SERIES_MESSAGE_BYTES, SERIES_PEER_READS_MAX,
+    API_READ_TIMEOUT_MS, RPC_MESSAGE_BYTES_MAX, SERIES_ALLOCATIONS_MAX, SERIES_MESSAGE_BYTES,
+    SERIES_PEER_READS_MAX,
 };
 use crate::model::name::ServerName;
 use crate::model::server::Server;
@@ -112,7 +113,7 @@ impl MetricsStore {
     async fn sample_loop(&self, context: &RunContext) {
         let Shared { consensus, store, metrics, .. } = &*self.0;
         let Some(store) = store else { return };
-        let mut was_full = false;
+        let (mut was_full, mut was_capped) = (false, false);
         loop {
             let now = millis(consensus);
             let at = (now.div_euclid(GRID_MS) + 1) * GRID_MS;
@@ -120,6 +121,12 @@ impl MetricsStore {
             let state = consensus.views().borrow().state.clone();
             let (store, clock) = (store.clone(), consensus.env().clock.clone());
             let time = consensus.state_time();
+            // Not a failure: a large cluster is healthy, and there is no remedy.
+            let notice = state_series::cap_notice(&state, SERIES_ALLOCATIONS_MAX);
+            if let Some(notice) = notice.as_ref().filter(|_| !was_capped) {
+                tracing::info!("{notice}");
+            }
+            was_capped = notice.is_some();
             let kept = tokio::task::spawn_blocking(move || {
                 for batch in state_series::sample(&state, at, time).chain(alert_series(&state, at))
                 {
@@ -133,7 +140,7 @@ impl MetricsStore {
                     }
                 }
                 store.tick(i64::try_from(clock.now().0).unwrap_or_default());
-                (store.size(), store.overflow().or_else(|| state_series::overflow(&state)))
+                (store.size(), store.overflow())
             });
             if let Ok((size, overflow)) = kept.await {
                 match &overflow {

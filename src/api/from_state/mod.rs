@@ -25,4 +25,4 @@ mod sentence;
 mod unplaced;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

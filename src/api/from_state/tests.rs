@@ -95,6 +95,16 @@ impl Cluster {
     }
 }
 
+/// A state in which the jobs of these files are placed.
+pub(crate) fn placed(files: &[&str]) -> State {
+    let mut cluster = Cluster::new(1);
+    for file in files {
+        cluster.submit(file);
+    }
+    cluster.plan();
+    cluster.state
+}
+
 fn one(file: &str, format: Format) -> JobSpec {
     let mut jobs = read(file, format).unwrap_or_else(|problems| panic!("{problems:?} in {file}"));
     assert_eq!(jobs.len(), 1);

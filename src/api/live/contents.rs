@@ -222,7 +222,7 @@ pub(super) fn contents(
             Some(view) => json(view),
             None => missing("node", name),
         },
-        ViewKind::Map => json(map(state, now, key, sources)),
+        ViewKind::Map => json(map(state, now, key, sources, MAP_REPLICAS_MAX)),
         ViewKind::Projects => json(projects(state, key, sources)),
         ViewKind::Project(name) => match project::status(state, now, name) {
             Some(status) => {
@@ -337,7 +337,7 @@ fn one_node(
     })
 }
 
-fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> MapView {
+fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: usize) -> MapView {
     let used = sources.used();
     let nodes = state.nodes().filter(|_| key.sees_nodes).map(|known| {
         let row = node::row(state, known);
@@ -359,7 +359,7 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> Ma
     let mut jobs: BTreeMap<String, BTreeMap<String, MapDot>> = BTreeMap::new();
     let ids = state.smallest_jobs_first().into_iter().filter(|id| key.shows(id));
     let mut allocs = ids.flat_map(|id| state.allocs_of(id)).filter(shown);
-    for alloc in allocs.by_ref().take(MAP_REPLICAS_MAX) {
+    for alloc in allocs.by_ref().take(max) {
         let dot = MapDot {
             index: alloc.index,
             node: alloc.node.to_string(),
@@ -380,5 +380,30 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> Ma
         truncated: allocs.next().is_some(),
         unstable,
         connections: sources.connections.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::from_state::tests::placed;
+
+    #[test]
+    fn a_truncated_map_keeps_small_jobs_and_says_so() {
+        let state =
+            placed(&["{ job: a, image: a, replicas: 3 }", "{ job: b, image: b, replicas: 1 }"]);
+        let key = ViewKey {
+            kind: ViewKind::Map,
+            projects: ProjectScope::All,
+            sees_nodes: true,
+            sees_servers: false,
+            sees_znodes: false,
+            alert_scope: ProjectScope::All,
+        };
+        for (max, dots, truncated) in [(3, [2, 1], true), (4, [3, 1], false)] {
+            let view = map(&state, state.stamp().at, &key, &ViewInputs::default(), max);
+            assert_eq!(view.jobs.values().map(BTreeMap::len).collect::<Vec<_>>(), dots);
+            assert_eq!(view.truncated, truncated);
+        }
     }
 }

@@ -23,7 +23,7 @@ use crate::model::access::{ApiToken, Authority, MemberId, MemberRole, Role};
 use crate::model::name::{NameError, ServerName, TokenName};
 use crate::secrets::vault::Vault;
 use crate::state::access::AccessChange;
-use crate::state::{Command, Event};
+use crate::state::{Command, Event, State};
 
 /// Delay after a failed change; doubles where the failure may last.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -121,13 +121,7 @@ impl TrustManager {
                 },
             };
             let view = event_views.borrow_and_update().clone();
-            let events = view.state.events_after(seen);
-            // Expired events may have revoked a member.
-            let concerned = events.map_or(true, |events| {
-                let access =
-                    |event: &Event| matches!(event, Event::AccessChanged { .. } | Event::Restored);
-                events.iter().any(|record| access(&record.event))
-            });
+            let concerned = may_have_changed_access(&view.state, seen);
             let first = std::mem::replace(&mut seen, view.state.last_event()) == 0;
             if !(renews || first || concerned) {
                 continue;
@@ -249,6 +243,14 @@ impl TrustManager {
     }
 }
 
+/// Also true if events since `seen` have expired: one of them may have revoked a member.
+fn may_have_changed_access(state: &State, seen: u64) -> bool {
+    let Ok(events) = state.events_after(seen) else { return true };
+    events
+        .iter()
+        .any(|record| matches!(record.event, Event::AccessChanged { .. } | Event::Restored))
+}
+
 fn trusted(consensus: &Consensus, view: &View) -> Vec<Authority> {
     let now = consensus.state_time();
     view.state.access().trusted(now).map(|authority| (**authority).clone()).collect()
@@ -258,4 +260,18 @@ fn trusted(consensus: &Consensus, view: &View) -> Vec<Authority> {
 fn admin_name(server: &ServerName) -> Result<TokenName, NameError> {
     let name = format!("admin-{server}");
     name.get(..NAME_CHARS_MAX).unwrap_or(&name).trim_end_matches('-').parse()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::expire_events;
+
+    #[test]
+    fn expired_events_count_as_a_change_of_access() {
+        let mut state = State::default();
+        expire_events(&mut state);
+        assert!(may_have_changed_access(&state, 0));
+        assert!(!may_have_changed_access(&state, state.last_event() - 10));
+    }
 }

@@ -33,7 +33,6 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
             next = queue.recv().await;
         }
         let Some(term) = next.as_ref().map(|first| first.term) else { return };
-        let state = consensus.views().borrow().state.clone();
         let (mut requests, mut replies) = (Vec::new(), Vec::new());
         let (mut nodes, mut count) = (BTreeSet::new(), 0);
         while let Some(one) = next.take().or_else(|| queue.try_recv().ok()) {
@@ -46,6 +45,8 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
             let NodeReports { node, agent_id, mut reports, reply, .. } = one;
             count += reports.len();
             if settled == Some(term) {
+                // Read after the reports arrived, so that it has the orders that they follow.
+                let state = consensus.views().borrow().state.clone();
                 reports.retain(|report| !is_recorded(&state, report));
             }
             if reports.is_empty() {
@@ -55,7 +56,6 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
                 replies.push(reply);
             }
         }
-        drop(state);
         if requests.is_empty() {
             tokio::task::yield_now().await;
             continue;

@@ -287,3 +287,28 @@ impl EndpointSubscription {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::node::Node;
+    use crate::state::Command;
+    use crate::tests::{apply, expire_events, with_services};
+
+    #[test]
+    fn after_expired_events_a_checkpoint_limits_what_is_sent() {
+        let mut state = with_services(&[("a", 1), ("b", 1)]);
+        let (since, checkpoint) = (state.last_event(), state.job_checkpoint());
+        let sent = |state: &State, checkpoint: Option<&JobCheckpoint>| {
+            let message = changes(state, since, checkpoint, "").remove(0);
+            (message.all, message.services.into_iter().map(|one| one.job).collect::<String>())
+        };
+        apply(&mut state, Command::ScaleJob { job: "b".parse().unwrap(), replicas: 2 });
+        assert_eq!(sent(&state, None), (false, "b".to_owned()));
+        expire_events(&mut state);
+        assert_eq!(sent(&state, Some(&checkpoint)), (false, "b".to_owned()));
+        assert_eq!(sent(&state, None), (true, "ab".to_owned()));
+        apply(&mut state, Command::RegisterNode { spec: Node::example("n2").spec });
+        assert_eq!(sent(&state, Some(&checkpoint)), (true, "ab".to_owned()));
+    }
+}

@@ -42,15 +42,15 @@ pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> impl Iterator<It
         let groups = groups.by_ref().take(JOBS_PER_BATCH).collect();
         batches.push(SampleBatch { at, groups, ..SampleBatch::default() });
     }
-    info_series(state, at).chain(batches)
+    info_series(state, at, SERIES_ALLOCATIONS_MAX).chain(batches)
 }
 
-/// A warning if there are more allocations than are recorded.
-pub(super) fn overflow(state: &State) -> Option<String> {
+/// A log message if there are more allocations than the `max` that are recorded.
+pub(super) fn cap_notice(state: &State, max: usize) -> Option<String> {
     let live: usize = state.totals().map(|(id, _)| state.live_count(id)).sum();
-    (live > SERIES_ALLOCATIONS_MAX).then(|| {
+    (live > max).then(|| {
         format!(
-            "{ALLOCATION} records {SERIES_ALLOCATIONS_MAX} of {live} allocations; past maps and \
+            "{ALLOCATION} records {max} of {live} allocations; past maps and \
              usage omit replicas of the largest jobs"
         )
     })
@@ -115,7 +115,7 @@ fn add_runs(group: &mut SampleGroup, state: &State, id: &JobId) {
 }
 
 /// The nodes and allocations of the state, as info series with the value 1; one batch at a time.
-fn info_series(state: &State, at: i64) -> impl Iterator<Item = SampleBatch> {
+fn info_series(state: &State, at: i64, max: usize) -> impl Iterator<Item = SampleBatch> {
     let node = |node: &Arc<crate::model::node::Node>| {
         let labels = [(INSTANCE, node.name.to_string()), ("state", node.state.as_str().to_owned())];
         let mut group = SampleGroup::new(labels);
@@ -128,7 +128,7 @@ fn info_series(state: &State, at: i64) -> impl Iterator<Item = SampleBatch> {
     let before = state.stamp().at - Millis(2 * GRID_MS.unsigned_abs());
     let is_new = move |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
     let all = state.smallest_jobs_first().into_iter().flat_map(move |id| state.allocs_of(id));
-    let mut live = all.filter(is_new).take(SERIES_ALLOCATIONS_MAX);
+    let mut live = all.filter(is_new).take(max);
     let allocations = std::iter::from_fn(move || {
         let allocs = live.by_ref().take(ALLOCATIONS_PER_BATCH);
         let groups: Vec<_> = allocs.map(|alloc| allocation(alloc)).collect();
@@ -207,4 +207,20 @@ fn allocation(alloc: &Allocation) -> SampleGroup {
     ]);
     group.add(ALLOCATION, 1.0);
     group
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::with_services;
+
+    #[test]
+    fn the_cap_omits_replicas_of_the_largest_job() {
+        let state = with_services(&[("large", 3), ("small", 1)]);
+        let groups = info_series(&state, 0, 2).flat_map(|batch| batch.groups);
+        let labels = groups.flat_map(|group| group.labels).filter(|(key, _)| key == JOB);
+        assert_eq!(labels.map(|(_, job)| job).collect::<Vec<_>>(), ["small", "large"]);
+        assert!(cap_notice(&state, 2).unwrap().contains("2 of 4"));
+        assert_eq!(cap_notice(&state, 4), None);
+    }
 }
