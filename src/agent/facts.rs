@@ -163,6 +163,8 @@ fn memory_info() -> (u64, u64) {
 /// Total and available bytes of the file system that holds `path`, or its nearest parent that
 /// exists.
 fn disk(path: &Path) -> Option<(u64, u64)> {
+    // The ancestors of a relative path don't include the working directory.
+    let path = std::path::absolute(path).ok()?;
     let stat = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
     Some((bytes(stat.f_blocks), bytes(stat.f_bavail)))
@@ -287,6 +289,11 @@ mod tests {
             fs::write(device.join("information"), format!("Model: \t {model}\nIRQ: 9\n")).unwrap();
             assert_eq!(gpu_model(driver.path()).as_deref(), is_uniform.then_some(model));
         }
+    }
+
+    #[test]
+    fn a_relative_directory_has_a_disk_before_it_exists() {
+        assert!(disk(Path::new("not-created")).is_some());
     }
 
     #[test]

@@ -102,17 +102,14 @@ fn refresh(context: &Context, state: &ClusterState) {
         .flat_map(|one| Measure::ALL.iter().map(move |measure| (one, *measure)))
     {
         let (name, settings) = (&project.name, &project.settings);
-        let (guaranteed, max) = (settings.guaranteed.get(measure), settings.max.get(measure));
-        let reserved = Some(state.reserved_by(name, measure));
-        let reserved = reserved.filter(|has| *has > 0 || guaranteed.or(max).is_some());
+        let [guaranteed, max] = [&settings.guaranteed, &settings.max]
+            .map(|quota| quota.get(measure).map(|amount| measure.number(amount)));
+        let reserved = Some(state.reserved_number(name, measure));
+        let reserved = reserved.filter(|has| *has > 0.0 || guaranteed.or(max).is_some());
         for (kind, amount) in [("reserved", reserved), ("guaranteed", guaranteed), ("max", max)] {
             if let Some(amount) = amount {
                 let labels = [name.as_str(), measure.as_str(), kind];
-                context
-                    .metrics
-                    .project_quota
-                    .with_label_values(&labels)
-                    .set(measure.number(amount));
+                context.metrics.project_quota.with_label_values(&labels).set(amount);
             }
         }
     }

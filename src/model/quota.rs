@@ -70,6 +70,9 @@ impl Measure {
                     )
                 })
             }
+            Self::Gpu => text.parse::<u32>().map(u64::from).map_err(|_| {
+                format!("gpu: {text:?} is not a valid count; use whole devices, for example 2")
+            }),
             _ => text
                 .parse::<u32>()
                 .map(u64::from)
@@ -85,6 +88,14 @@ impl Measure {
     /// Its amount in `resources` in the unit of the API, with shares of GPUs.
     pub fn number_in(self, resources: Resources) -> f64 {
         if self == Self::Gpu { resources.gpu_amount() } else { self.number(self.of(resources)) }
+    }
+
+    /// Formats a number in the unit of the API, with shares of GPUs.
+    pub fn format_number(self, number: f64) -> String {
+        match self {
+            Self::Cpu | Self::Gpu => ((number * 1000.0).round() / 1000.0).to_string(),
+            _ => self.format_amount(number.round() as u64),
+        }
     }
 
     /// Formats an amount: `0.5`, `8Gi`.
@@ -261,6 +272,7 @@ mod tests {
             ("cpu=nan", "number of cores"),
             ("memory=8X", "valid size"),
             ("jobs=1.5", "valid count"),
+            ("gpu=1.5", "whole devices"),
             ("gpu=1,gpu=2", "twice"),
         ] {
             let error = parse_pairs(bad).unwrap_err();

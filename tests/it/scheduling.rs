@@ -22,6 +22,15 @@ fn jobs_share_a_gpu_and_those_that_wait_say_why() {
     shows(&["logs", "embed"], "ORCH_GPU_SHARE=0.25");
     shows(&["logs", "embed"], "CUDA_VISIBLE_DEVICES=0");
     shows(&["status", "embed"], "gpu 0.25");
+    shows(&["node", "ls"], "0.5/1");
+    let project = cluster.orch(&["project", "status", "default"]).ok();
+    let is_exact = |line: &str| line.split_whitespace().take(2).eq(["gpu", "0.5"]);
+    assert!(project.stdout.lines().any(is_exact), "{project}");
+    let large = cluster.job_file(
+        "job: large\ncommand: [env]\ncompletions: 2\ngang: true\nresources: { gpu: 1 }\n\
+         placement: { avoid: [{ job: embed, by: attr.zon }] }\n",
+    );
+    cluster.orch(&["plan", &large]).says(&["the gang needs 2 gpu", "no node has attr.zon"]);
 
     for (job, keys, reason) in [
         ("other", "replicas: 1\nresources: { gpu: 0.1, gpu_model: A100 }", "gpu_model in A100"),
@@ -31,6 +40,7 @@ fn jobs_share_a_gpu_and_those_that_wait_say_why() {
         submit(&format!("job: {job}\n{keys}"));
         shows(&["status", job], reason);
     }
+    shows(&["status", "other"], "the nodes have Tesla T4");
     cluster.orch(&["stop", "embed"]).ok();
     cluster.wait_healthy("apart", 1);
     shows(&["logs", "train"], "ORCH_GPU_SHARE=0.25");

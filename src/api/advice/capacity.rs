@@ -4,7 +4,7 @@ use super::report::too_little_history;
 use super::windows::{DAY_MS, HOUR_MS, Windows, format_days};
 use crate::api::measurements::reader::{MetricsQueryError, MetricsReader};
 use crate::model::name::ProjectName;
-use crate::model::quota::Measure;
+use crate::model::quota::{Measure, QuotaUsage};
 use crate::model::time::Timestamp;
 use crate::series::GRID_MS;
 use crate::series::analysis::sizing::{WINDOW_MS, days_until_full};
@@ -20,20 +20,19 @@ const METRICS: [(Measure, &str); 3] = [
 /// A trend needs 4 hourly values.
 const TREND_DAYS_MIN: f64 = 4.0 / 24.0;
 
-/// What is reserved, and how much can be; none without a bound.
-fn fill(state: &State, project: Option<&ProjectName>, measure: Measure) -> Option<(u64, u64)> {
+/// What is reserved, and how much can be, in the unit of the API; none without a bound.
+fn fill(state: &State, project: Option<&ProjectName>, measure: Measure) -> Option<(f64, f64)> {
     let projects = state.projects();
-    let (held, max): (u64, u64) = match project {
-        Some(name) => {
-            (projects.held(name).of(measure), projects.get(name)?.settings.max.get(measure)?)
-        }
+    let (held, max) = match project {
+        Some(name) => (projects.held(name), projects.get(name)?.settings.max.get(measure)?),
         None => {
-            let each = projects.all().map(|one| projects.held(&one.name).of(measure));
-            (each.sum(), measure.of(state.capacity()))
+            let each = projects.all().map(|one| projects.held(&one.name));
+            (each.fold(QuotaUsage::default(), QuotaUsage::plus), measure.of(state.capacity()))
         }
     };
+    let held = measure.number_in(held.resources);
     // Unused GPUs have no series.
-    (max > 0 && (held > 0 || measure != Measure::Gpu)).then_some((held, max))
+    (max > 0 && (held > 0.0 || measure != Measure::Gpu)).then_some((held, measure.number(max)))
 }
 
 /// The rows of a project's quota; without a project, of the cluster.
@@ -68,7 +67,7 @@ pub(super) async fn advise(
             project: project.as_ref().map(ToString::to_string),
             resource: Some(measure.to_string()),
             days: measured,
-            current: Some(measure.number(held)),
+            current: Some(held),
             ..AdviceRow::default()
         };
         let (when, days) = if held >= max {
@@ -78,12 +77,12 @@ pub(super) async fn advise(
             row.message = format!("{measure} {bound}: {}", row.message);
             rows.push(row);
             continue;
-        } else if let Some(days) = days_until_full(&hourly, measure.number(max)) {
+        } else if let Some(days) = days_until_full(&hourly, max) {
             (format!("will be full in {}", format_days(days)), days)
         } else {
             continue;
         };
-        let (held, max) = (measure.format_amount(held), measure.format_amount(max));
+        let (held, max) = (measure.format_number(held), measure.format_number(max));
         let message = format!("{measure} {bound} {when}: {held} of {max} reserved; {remedy}");
         rows.push(AdviceRow { message, days_left: Some(days), ..row });
     }

@@ -8,7 +8,7 @@ use super::image;
 use super::incident;
 use super::run;
 use super::sentence::SummaryInput;
-use super::unplaced::port_owner;
+use super::unplaced::{placement_warnings, port_owner};
 use crate::jobfile::warnings as variables_in;
 use crate::jobfile::writer;
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
@@ -564,6 +564,7 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let mut warnings = if is_filled { Vec::new() } else { variables_in(spec) };
     warnings.extend(super::deployment::step_warnings(state, spec));
     warnings.extend(never_fits(state, spec));
+    warnings.extend(placement_warnings(state, spec));
     warnings.extend(state.inactive_block(&spec.project).map(|why| why.to_string()));
     warnings.extend(above_quota(state, spec));
     if spec.is_compose() && state.format() < crate::state::format::THIRD {

@@ -40,10 +40,7 @@ pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> Proj
     let quota = Measure::ALL.iter().map(|measure| {
         let number = |amount| measure.number(amount);
         let row = QuotaRow {
-            reserved: match measure {
-                Measure::Gpu => state.projects().held(name).resources.gpu_amount(),
-                _ => number(state.reserved_by(name, *measure)),
-            },
+            reserved: state.reserved_number(name, *measure),
             borrowed: Measure::NODE_RESOURCES
                 .contains(measure)
                 .then(|| measure.number_in(borrowed)),

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use crate::model::constraint::{Constraint, NodeProperty};
-use crate::model::gpu::DEVICE_MILLI;
-use crate::model::job::{JobSpec, VolumeSource};
+use crate::model::gpu::{DEVICE_MILLI, MODEL_ATTRIBUTE};
+use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ByteSize, ResourceKind, Resources};
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::dependencies::waits_for;
 use crate::planner::node_reservation;
-use crate::planner::scheduler::{NodeRefusal, NodeRefusals, explain};
+use crate::planner::scheduler::{NodeRefusal, NodeRefusals, explain, refusal_when_empty};
 use crate::state::{Job, State};
 
 /// Maximum number of nodes or values in a message.
@@ -92,7 +92,9 @@ fn describe_refusal(state: &State, spec: &JobSpec, refusal: &NodeRefusal) -> Opt
         NodeRefusal::Constraint { .. } => {
             // If a node meets all of `require`, another rule is the reason.
             let meets = |node: &Node| spec.placement.require.iter().all(|rule| rule.holds(node));
-            (!state.nodes().any(|node| meets(node))).then(|| unmatched_constraints(state, spec))
+            (!state.nodes().any(|node| meets(node)))
+                .then(|| unmatched_constraints(state, spec))
+                .or_else(|| unmatched_model(state, spec))
         }
         NodeRefusal::TooSmall { resource } => {
             let total_of = |node: &Node| part(node.resources, *resource);
@@ -163,6 +165,45 @@ fn unmatched_constraints(state: &State, spec: &JobSpec) -> String {
         [only] => format!("no node matches the constraint {only}"),
         _ => format!("no node matches the constraints {}", each.join(" and ")),
     }
+}
+
+/// If no node matches `gpu_model`: the models that the nodes have.
+fn unmatched_model(state: &State, spec: &JobSpec) -> Option<String> {
+    let rules: Option<BTreeSet<String>> =
+        state.nodes().map(|node| spec.unmatched_gpu_model(node)).collect();
+    let rules: Vec<String> = rules?.into_iter().collect();
+    let models = values(state, &NodeProperty::Attribute(MODEL_ATTRIBUTE.to_owned()));
+    Some(format!("no node matches {} ({models})", rules.join(" and ")))
+}
+
+/// Warnings for `avoid` by an attribute that no node has, and for a gang that is too large.
+pub(super) fn placement_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for rule in &spec.placement.avoid {
+        let by = &rule.by;
+        if state.node_count() > 0 && state.nodes().all(|node| by.of(node).is_none()) {
+            warnings
+                .push(format!("{rule}: no node has {by}, so the jobs only get different nodes"));
+        }
+    }
+    warnings.extend(oversized_gang(state, spec));
+    warnings
+}
+
+fn oversized_gang(state: &State, spec: &JobSpec) -> Option<String> {
+    let needs = match spec.kind {
+        JobKind::Batch { completions, .. } if spec.placement.gang => {
+            spec.reserved().times(completions)
+        }
+        _ => return None,
+    };
+    let suitable = state.nodes().filter(|node| refusal_when_empty(state, spec, node).is_none());
+    let all = suitable.map(|node| node.resources).reduce(Resources::plus)?;
+    let kind = all.lacks(needs)?;
+    let (needs, has) = (amount(kind, part(needs, kind)), format_quantity(kind, part(all, kind)));
+    Some(format!(
+        "the gang needs {needs}, and the suitable nodes have {has}; it waits for more nodes"
+    ))
 }
 
 fn values(state: &State, subject: &NodeProperty) -> String {

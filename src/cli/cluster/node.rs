@@ -164,8 +164,10 @@ async fn list(context: &Context) -> Result<(), Failure> {
         "ID",
         "ATTRIBUTES",
     ];
-    let headers = if output.is_wide() { &all[..] } else { all.split_at(10).0 };
-    output.rows(&rows, headers, "no nodes; add this host with: orch agent", |row| {
+    let mut headers = all[..if output.is_wide() { all.len() } else { 10 }].to_vec();
+    let adds_gpus = !output.is_wide() && rows.iter().any(|row| row.resources.gpu > 0);
+    headers.extend(adds_gpus.then_some("GPU"));
+    output.rows(&rows, &headers, "no nodes; add this host with: orch agent", |row| {
         let (used, has) = (&row.allocated, &row.resources);
         let mut cells: Vec<Cell> = vec![
             row.name.clone().into(),
@@ -188,6 +190,8 @@ async fn list(context: &Context) -> Result<(), Failure> {
                 row.id.clone().into(),
                 or_dash(attributes(row)).into(),
             ]);
+        } else if adds_gpus {
+            cells.push(share(gpus(used), gpus(has)).into());
         }
         cells
     })

@@ -169,6 +169,14 @@ impl State {
         }
     }
 
+    /// Like [`Self::reserved_by`], but in the unit of the API, and with shares of GPUs.
+    pub fn reserved_number(&self, name: &ProjectName, measure: Measure) -> f64 {
+        match measure {
+            Measure::Gpu => self.projects.held(name).resources.gpu_amount(),
+            _ => measure.number(self.reserved_by(name, measure)),
+        }
+    }
+
     /// A message if a project exceeds its maximum, which was lowered; otherwise none.
     pub fn over_quota(&self, name: &ProjectName) -> Option<Reason> {
         self.projects.get(name)?.settings.max.amounts().find_map(|(measure, max)| {

@@ -8,15 +8,11 @@ use crate::output::format::{age, or_dash, printable};
 use crate::output::{Cell, Output};
 use crate::view::project::{Hours, ProjectRow, ProjectStatus, ProjectUsage, QuotaRow};
 
-fn amount(measure: Measure, number: f64) -> String {
-    let per_unit = if measure == Measure::Cpu { 1000.0 } else { 1.0 };
-    measure.format_amount((number * per_unit).round() as u64)
-}
-
 /// `cpu=4,memory=8Gi`, of the numbers that `of` finds.
 fn amounts(of: impl Fn(Measure) -> Option<f64>) -> String {
-    let each =
-        Measure::ALL.iter().filter_map(|one| Some(format!("{one}={}", amount(*one, of(*one)?))));
+    let each = Measure::ALL
+        .iter()
+        .filter_map(|one| Some(format!("{one}={}", one.format_number(of(*one)?))));
     each.collect::<Vec<_>>().join(",")
 }
 
@@ -38,7 +34,8 @@ pub(super) fn list(rows: &[ProjectRow], output: &Output) -> Result<(), Failure> 
     ];
     headers.extend(if output.is_wide() { &["SHARE", "DESCRIPTION"][..] } else { &[] });
     output.rows(rows, &headers, "no projects", |row| {
-        let reserved = |measure| amount(measure, quota(row, measure).reserved).into();
+        let reserved =
+            |measure: Measure| measure.format_number(quota(row, measure).reserved).into();
         let mut cells = vec![
             row.name.clone().into(),
             Cell::state(&row.state),
@@ -95,8 +92,8 @@ pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
     });
     let lines = lines.map(|(measure, of)| {
         let numbers = [Some(of.reserved), of.borrowed, of.guaranteed_now, of.max];
-        let numbers =
-            numbers.map(|one| or_dash(one.map(|one| amount(measure, one)).unwrap_or_default()));
+        let numbers = numbers
+            .map(|one| or_dash(one.map(|one| measure.format_number(one)).unwrap_or_default()));
         std::iter::once(measure.to_string()).chain(numbers).map(Cell::from).collect()
     });
     let headers = ["RESOURCE", "RESERVED", "BORROWED", "GUARANTEED", "MAX"];

@@ -98,9 +98,9 @@ pub(super) fn reached_quotas(input: &RuleInput) -> Vec<Condition> {
         if project.state != ProjectState::Active || quota.is_empty() {
             continue;
         }
-        let full = quota
-            .amounts()
-            .find(|(measure, max)| state.reserved_by(name, *measure) >= (*max).max(1));
+        let full = quota.amounts().find(|(measure, max)| {
+            state.reserved_number(name, *measure) >= measure.number((*max).max(1))
+        });
         let reached = full.or_else(|| {
             state.jobs_of(name).find_map(|(id, job)| match project_block(state, id, job)? {
                 PlacementBlock::Quota { measure, max, .. } => Some((measure, max)),
