@@ -16,7 +16,7 @@ use super::view::problem::ProblemDetails;
 use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
 use crate::model::quota::Measure;
-use crate::planner::scheduler::NodeRefusal;
+use crate::planner::scheduler::{NodeRefusal, certainly_fits};
 use crate::state::State as ClusterState;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -127,7 +127,9 @@ fn pending(state: &ClusterState) -> BTreeMap<&'static str, i64> {
         (missing > 0).then_some((job, missing))
     });
     for (i, (job, missing)) in waiting.enumerate() {
-        let reason = if i < EXPLAINED_MAX {
+        let reason = if i < EXPLAINED_MAX && certainly_fits(state, job.spec()) {
+            "waiting"
+        } else if i < EXPLAINED_MAX {
             let (_, explanation) = why_unplaced(state, job.spec());
             // Nodes that already run a system job are not the reason why another one does not.
             let counts = explanation.refusals.counts();

@@ -18,7 +18,10 @@ use crate::leader::log::LeaderLog;
 use crate::leader::majority::{MajorityCheck, majority_timeout};
 use crate::leader::planners::PlanningLoop;
 use crate::leader::rebalance::Rebalancer;
-use crate::limits::{HUB_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, USAGE_BYTES_MAX};
+use crate::limits::{
+    HUB_QUEUE_MAX, REPORTS_PER_PROPOSAL_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX,
+    USAGE_BYTES_MAX,
+};
 use crate::model::name::NodeName;
 pub use crate::model::server::Config;
 use crate::model::time::Millis;
@@ -44,6 +47,8 @@ pub(super) struct Inner {
     pub(super) metrics: Metrics,
     pub(super) hub: mpsc::Sender<HubEvent>,
     pub(super) reports: mpsc::Sender<NodeReports>,
+    /// One permit for each decoded report. After a leader change, all agents report everything.
+    pub(super) report_permits: Arc<Semaphore>,
     pub(super) peers: watch::Receiver<AgentPeers>,
     /// Answers of agents for the planners.
     pub(super) fetched: mpsc::Sender<ImageFetchResult>,
@@ -108,6 +113,7 @@ pub fn start(
         metrics,
         hub,
         reports,
+        report_permits: Arc::new(Semaphore::new(4 * REPORTS_PER_PROPOSAL_MAX)),
         peers,
         fetched,
         sessions,

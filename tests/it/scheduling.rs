@@ -21,7 +21,7 @@ fn jobs_share_a_gpu_and_those_that_wait_say_why() {
     cluster.wait_healthy("embed", 2);
     shows(&["logs", "embed"], "ORCH_GPU_SHARE=0.25");
     shows(&["logs", "embed"], "CUDA_VISIBLE_DEVICES=0");
-    shows(&["status", "embed"], "gpu 0.25");
+    shows(&["node", "ls", "-o", "json"], "\"gpu_milli\": 500");
     shows(&["node", "ls"], "0.5/1");
     let project = cluster.orch(&["project", "status", "default"]).ok();
     let is_exact = |line: &str| line.split_whitespace().take(2).eq(["gpu", "0.5"]);

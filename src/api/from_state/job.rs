@@ -21,7 +21,7 @@ use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::{Blocker, blocked_by, waits_for};
 use crate::planner::scheduler::{
-    PlacementExplanation, explain, explain_replica, refusal_when_empty,
+    PlacementExplanation, certainly_fits, explain, explain_replica, refusal_when_empty,
 };
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
@@ -473,6 +473,9 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
 
 /// Why replicas are not placed; none if they are about to be.
 pub(crate) fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<Unplaced> {
+    if certainly_fits(state, spec) {
+        return None;
+    }
     let (index, explanation) = why_unplaced(state, spec);
     if let Some(index) = index {
         let mut unplaced = of_explanation(state, &explanation, replicas);

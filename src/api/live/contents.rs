@@ -163,10 +163,10 @@ impl ViewInputs {
     }
 
     /// By allocation.
-    fn used(&self) -> BTreeMap<u64, Used> {
+    fn used(&self) -> impl Iterator<Item = (u64, Used)> {
         let measured = self.usage.nodes.values().filter_map(|info| info.stats.as_ref());
         let each = measured.flat_map(|stats| &stats.allocs);
-        each.map(|used| (used.alloc, rounded(used.cpu, used.memory))).collect()
+        each.map(|used| (used.alloc, rounded(used.cpu, used.memory)))
     }
 
     /// The same, only for some allocations, by the ID that users see.
@@ -338,7 +338,11 @@ fn one_node(
 }
 
 fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: usize) -> MapView {
-    let used = sources.used();
+    let used = |alloc: &Allocation| {
+        let stats = sources.usage.nodes.get(&alloc.node)?.stats.as_ref()?;
+        let used = stats.allocs.iter().find(|used| used.alloc == alloc.id.0)?;
+        Some(rounded(used.cpu, used.memory))
+    };
     let nodes = state.nodes().filter(|_| key.sees_nodes).map(|known| {
         let row = node::row(state, known);
         let host = MapHost {
@@ -366,7 +370,7 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
             version: alloc.version,
             state: allocation::state_name(alloc).to_owned(),
             ready: alloc.available(),
-            used: used.get(&alloc.id.0).copied(),
+            used: used(alloc),
         };
         let job = format!("{}/{}", alloc.job.project, alloc.job.name);
         jobs.entry(job).or_default().insert(alloc.id.to_string(), dot);

@@ -175,9 +175,12 @@ fn live<'s>(state: &'s State, project: &ProjectName) -> impl Iterator<Item = &'s
 
 /// The largest part of the cluster that `held` is in any resource, divided by the project's weight.
 fn weighted_share(state: &State, project: &ProjectName, held: Resources, all: Resources) -> u128 {
-    let part = |measure: Measure| match measure.of(all) {
+    let amount = |measure: Measure, of: Resources| {
+        if measure == Measure::Gpu { of.gpu_total_milli() } else { measure.of(of) }
+    };
+    let part = |measure: Measure| match amount(measure, all) {
         0 => 0,
-        all => u128::from(measure.of(held)) * FULL_SHARE / u128::from(all),
+        all => u128::from(amount(measure, held)) * FULL_SHARE / u128::from(all),
     };
     let weight = state.projects().get(project).map_or(1, |project| project.settings.weight);
     Measure::NODE_RESOURCES.into_iter().map(part).max().unwrap_or(0) / u128::from(weight.max(1))

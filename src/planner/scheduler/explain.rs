@@ -31,6 +31,30 @@ pub fn explain(state: &State, spec: &JobSpec) -> PlacementExplanation {
     explain_replica(state, spec, u32::MAX, None)
 }
 
+/// Whether [`explain`] would certainly find a node. It stops at the first one, and is false for jobs
+/// that need more than free capacity.
+pub fn certainly_fits(state: &State, spec: &JobSpec) -> bool {
+    let (size, placement) = (spec.reserved(), &spec.placement);
+    let has_rules = placement.max_per_node.is_some()
+        || placement.limits_values()
+        || placement.gang
+        || placement.together.is_some()
+        || !placement.with.is_empty()
+        || !placement.avoid.is_empty()
+        || state.avoid_rules(&spec.id()).next().is_some();
+    let held = state.projects().held(&spec.project);
+    !has_rules
+        && spec.kind != JobKind::System
+        && !spec.has_local_data()
+        && spec.ports().next().is_none()
+        && size.gpu_devices() == 0
+        && state.placement_block(&spec.project, held, size).is_none()
+        && state.nodes().any(|node| {
+            node.resources.minus(state.node_use(&node.name).resources).lacks(size).is_none()
+                && static_job_refusal(state, spec, node).is_none()
+        })
+}
+
 /// Explains why nodes can't take a replica. With named volumes, only the node with its data counts.
 /// `previous` is the allocation to replace, if it has not ended; its resources count as free if it
 /// stops first.
@@ -107,6 +131,9 @@ pub fn explain_replica(
             Some(refusal) => explanation.refusals.add(refusal),
         }
     }
+    debug_assert!(
+        previous.is_some() || !explanation.fits.is_empty() || !certainly_fits(state, spec)
+    );
     explanation.never = explanation.never && !fits_new_node(state, spec);
     if explanation.fits.is_empty() {
         // The job's own allocations don't count, since they may have been preempted themselves.

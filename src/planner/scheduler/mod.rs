@@ -27,7 +27,7 @@ mod victims;
 mod view;
 
 pub use self::accounts::share;
-pub use self::explain::{PlacementExplanation, explain, explain_replica};
+pub use self::explain::{PlacementExplanation, certainly_fits, explain, explain_replica};
 pub(super) use self::fleet::Fleet;
 pub(super) use self::preempt::PendingCapacity;
 pub use self::refusal::{NodeRefusal, NodeRefusals, refusal_when_empty};

@@ -177,6 +177,9 @@ impl<'s> Fleet<'s> {
 
     /// What a replica lacks on a node, by its projected use.
     pub(super) fn missing(&self, job: &FleetJobView<'s>, at: NodeIndex) -> Resources {
+        if !self.projected.contains_key(&at) && self.stopping_on(at).is_empty() {
+            return job.spread.size.minus(self.view.loads[at].free);
+        }
         job.spread.size.minus(self.view.nodes[at].resources.minus(self.projected_use(at).resources))
     }
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use futures::Stream;
 use futures::future::{BoxFuture, OptionFuture};
-use tokio::sync::{mpsc, oneshot, watch};
+use futures::{FutureExt as _, Stream};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -62,6 +62,8 @@ struct QueuedReport {
 struct ReportQueue {
     waiting: VecDeque<QueuedReport>,
     bytes: usize,
+    /// Messages behind those. Decoded, they would take ten times the memory.
+    encoded: VecDeque<v1::Reports>,
 }
 
 /// Reports to propose together, and the sequence number to acknowledge afterwards.
@@ -71,7 +73,33 @@ struct ReportBatch {
     ack: Option<u64>,
 }
 
+fn encoded_bytes(message: &v1::Reports) -> usize {
+    message.reports.iter().map(|report| size_of_val(report) + report.len()).sum()
+}
+
 impl ReportQueue {
+    fn push_encoded(&mut self, message: v1::Reports) {
+        self.bytes += encoded_bytes(&message);
+        self.encoded.push_back(message);
+    }
+
+    /// The number of encoded reports, up to those of one proposal.
+    fn encoded_count(&self) -> usize {
+        let first = self.encoded.iter().take(REPORTS_PER_PROPOSAL_MAX);
+        first.map(|message| message.reports.len()).sum::<usize>().min(REPORTS_PER_PROPOSAL_MAX)
+    }
+
+    /// Decodes whole messages until at least `count` reports wait.
+    fn decode(&mut self, count: usize) -> Result<(), Status> {
+        while self.waiting.len() < count
+            && let Some(message) = self.encoded.pop_front()
+        {
+            self.bytes -= encoded_bytes(&message);
+            self.push(message.sequence, validate::reports(&message)?);
+        }
+        Ok(())
+    }
+
     fn push(&mut self, sequence: u64, reports: Vec<(AllocReport, usize)>) {
         let count = reports.len();
         for (number, (report, bytes)) in reports.into_iter().enumerate() {
@@ -187,11 +215,21 @@ impl AgentReader {
 
     async fn read(&mut self, mut inbound: Streaming<v1::FromAgent>) -> Status {
         let mut in_flight: OptionFuture<InFlight> = None.into();
+        let mut acquiring: OptionFuture<BoxFuture<'static, _>> = None.into();
+        let mut permit: Option<OwnedSemaphorePermit> = None;
         let mut busy = false;
         loop {
             if !busy && let Some(proposal) = self.backlog.next() {
                 in_flight = Some(self.propose(proposal)).into();
                 busy = true;
+            }
+            if !busy {
+                drop(permit.take());
+                if let count @ 1.. = self.backlog.encoded_count() {
+                    let permits = self.inner.report_permits.clone();
+                    acquiring = Some(permits.acquire_many_owned(count as u32).boxed()).into();
+                    busy = true;
+                }
             }
             if self.leaving && !busy {
                 return self.leave().await;
@@ -209,6 +247,16 @@ impl AgentReader {
                         if let Err(status) = self.send(ack) {
                             return status;
                         }
+                    }
+                }
+                Some(acquired) = &mut acquiring, if busy => {
+                    busy = false;
+                    acquiring = None.into();
+                    // The semaphore is never closed.
+                    permit = Result::ok(acquired);
+                    let count = permit.as_ref().map_or(1, OwnedSemaphorePermit::num_permits);
+                    if let Err(status) = self.backlog.decode(count) {
+                        return status;
                     }
                 }
                 message = inbound.message(), if !self.leaving && !self.backlog.is_full() => {
@@ -255,11 +303,10 @@ impl AgentReader {
             from_agent::Message::Reports(message) => {
                 self.last_heartbeat
                     .send_modify(|last_heartbeat| last_heartbeat.at = Instant::now());
-                let reports = validate::reports(&message)?;
-                if reports.is_empty() {
+                if message.reports.is_empty() {
                     return Err(Status::invalid_argument("a reports message must contain reports"));
                 }
-                self.backlog.push(message.sequence, reports);
+                self.backlog.push_encoded(message);
                 Ok(())
             }
             from_agent::Message::ImagesFetched(answer) => {
