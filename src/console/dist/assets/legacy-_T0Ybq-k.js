@@ -1,1 +1,0 @@
-import{bn as e}from"./index-CiTnMp72.js";e();
