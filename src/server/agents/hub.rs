@@ -34,6 +34,8 @@ use crate::view::reason::Render;
 
 /// Nodes that get their orders before other work has a turn.
 const NODES_PER_TURN: usize = 128;
+/// The same for agents that connect. A turn of all streams is long, so one would be too few.
+const EVENTS_PER_TURN: usize = 48;
 /// Delay of the next turn while nodes wait.
 const TURN_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -232,6 +234,7 @@ impl AgentHub {
         let (views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
         let mut leadership = self.leadership.clone();
         leadership.mark_changed();
+        let mut handled = 0;
         loop {
             tokio::select! {
                 biased;
@@ -250,7 +253,10 @@ impl AgentHub {
                         self.follow(&view);
                         self.handle(event, &view);
                         // After a leader change, thousands of syncs follow each other.
-                        tokio::task::yield_now().await;
+                        handled = (handled + 1) % EVENTS_PER_TURN;
+                        if handled == 0 {
+                            tokio::task::yield_now().await;
+                        }
                     }
                     None => break,
                 },

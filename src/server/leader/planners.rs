@@ -24,6 +24,10 @@ use crate::state::{Command, Reply, Request, State};
 /// Delays after a failed pass, doubling from the first to the last.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_LAST: Duration = Duration::from_secs(2);
+/// So many further agents extend a new leader's grace period.
+const MANY_AGENTS: usize = 50;
+/// Internal.
+const GRACE_MAX: Duration = Duration::from_secs(120);
 /// Minimum interval of checks for lost nodes.
 const LIVENESS_INTERVAL_MIN: Duration = Duration::from_millis(5);
 /// The same while a node is overdue.
@@ -78,7 +82,7 @@ impl PlanningLoop {
     /// Plans until the state can no longer be followed, or the future is dropped.
     async fn lead(&mut self, term: u64, suspend_detector: &SuspendDetector) {
         let grace = self.config.node_timeout.as_duration();
-        let mut liveness = Liveness { since: Instant::now(), grace };
+        let mut liveness = Liveness { since: Instant::now(), grace, connected: 0 };
         let (mut views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
         let mut planner = Planner::default();
         let mut sweep_at = Instant::now();
@@ -101,6 +105,7 @@ impl PlanningLoop {
                 successors = Replacements::default();
             }
             liveness.since = liveness.since.max(suspend_detector.resumed_at());
+            liveness.observe_agents(self.peers.borrow().len(), Instant::now());
             let now = Instant::now();
             let wait_until = if now < not_before {
                 not_before
@@ -295,9 +300,20 @@ async fn plan(
 struct Liveness {
     since: Instant,
     grace: Duration,
+    /// The number of agents when the grace period was last extended.
+    connected: usize,
 }
 
 impl Liveness {
+    /// Extends the grace period while many agents are still arriving: the missing ones then wait for
+    /// this server, and replacing their replicas would only slow it further.
+    fn observe_agents(&mut self, connected: usize, now: Instant) {
+        let leading = now.saturating_duration_since(self.since);
+        if connected >= self.connected + MANY_AGENTS && leading <= GRACE_MAX {
+            (self.connected, self.grace) = (connected, self.grace.max(leading));
+        }
+    }
+
     /// The time without a heartbeat of each ready node. `now` corresponds to the cluster
     /// time `time`; durations are measured with a monotonic clock.
     fn heartbeat_ages<'s>(
@@ -367,7 +383,7 @@ mod tests {
 
     fn silence(leading: u64, state: &State, peers: &[(&str, u64)]) -> Vec<(String, u64)> {
         let now = Instant::now() + seconds(100_000);
-        let liveness = Liveness { since: now - seconds(leading), grace: seconds(10) };
+        let liveness = Liveness { since: now - seconds(leading), grace: seconds(10), connected: 0 };
         liveness
             .heartbeat_ages(state, &peers_with_ages(now, peers), now, TIME)
             .map(|(node, silent)| (node.to_string(), silent.as_secs()))
@@ -388,6 +404,17 @@ mod tests {
         let state = nodes(&[("n1", 900), ("n2", 2), ("n3", 900)]);
         let expected = [("n1".to_owned(), 7), ("n2".to_owned(), 2), ("n3".to_owned(), 590)];
         assert_eq!(silence(600, &state, &[("n1", 7)]), expected);
+    }
+
+    #[test]
+    fn the_grace_period_lasts_while_many_agents_arrive() {
+        let since = Instant::now();
+        let mut liveness = Liveness { since, grace: seconds(10), connected: 0 };
+        let graces = [(3, 1000), (20, 2000), (30, 2010), (500, 5000)].map(|(at, connected)| {
+            liveness.observe_agents(connected, since + seconds(at));
+            liveness.grace.as_secs()
+        });
+        assert_eq!(graces, [10, 20, 20, 20]);
     }
 
     #[test]
