@@ -77,8 +77,8 @@ proptest! {
         });
         prop_assert_eq!(set(&mut wrong, from, to), Ok(Reply::Done));
         prop_assert_eq!(wrong.stamp().at, to);
-        prop_assert_eq!(wrong.jobs, right.jobs);
-        prop_assert_eq!(wrong.nodes, right.nodes);
+        prop_assert_eq!(&wrong.jobs, &right.jobs);
+        prop_assert_eq!(&wrong.nodes, &right.nodes);
         prop_assert_eq!(Vec::from_iter(wrong.allocs()), Vec::from_iter(right.allocs()));
         prop_assert_eq!(wrong.deployments, right.deployments);
     }
