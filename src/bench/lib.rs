@@ -35,6 +35,7 @@ pub mod figures;
 pub mod forecast;
 pub mod limits;
 pub mod marathon;
+mod mesos;
 pub mod migrate;
 pub mod names;
 pub mod nodes;

@@ -163,6 +163,10 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             let rows = runtime()?.block_on(marathon::run(&options)).map_err(failed)?;
             figures(&rows, context)
         }
+        BenchVerb::Mesos(args) => {
+            let rows = runtime()?.block_on(crate::mesos::run(&args)).map_err(failed)?;
+            figures(&rows, context)
+        }
         BenchVerb::Source { jobs, runs, dir } => {
             let dir = dir.unwrap_or_else(std::env::temp_dir);
             let rows = runtime()?.block_on(crate::source::run(&dir, jobs, runs)).map_err(failed)?;

@@ -23,6 +23,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
   orch bench marathon                               Marathon's list of 2,000 apps with 20,000 tasks
+  orch bench mesos                                  offers and launches of a Mesos framework
   orch bench source                                 from a push to 1,000 accepted jobs
   orch bench start --image busybox:1                container start time, compared with docker run
   orch bench services --image busybox:1             restarts, updates, drains, compared with Swarm
@@ -237,6 +238,8 @@ pub enum BenchVerb {
         #[arg(long)]
         dir: Option<PathBuf>,
     },
+    /// Launch and kill tasks as a Mesos framework, on servers with simulated agents
+    Mesos(MesosBenchArgs),
     /// Measure polls and syncs of a source, on three servers with simulated nodes
     Source {
         /// Number of jobs in the repository
@@ -408,4 +411,24 @@ pub enum PartArg {
     UpdateStopFirst,
     Drain,
     Rollback,
+}
+
+/// Flags of `orch bench mesos`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct MesosBenchArgs {
+    /// Number of nodes
+    #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=50_000))]
+    pub nodes: u32,
+    /// Number of tasks to launch
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(1..=200_000))]
+    pub tasks: u32,
+    /// Number of tasks in one ACCEPT call
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub tasks_per_accept: u32,
+    /// Number of servers
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
+    pub servers: u8,
+    /// Directory for the servers' data [default: the one for temporary files]
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
 }

@@ -100,7 +100,9 @@ impl SimulatedReplicas {
         let order = decode_assignment(encoded)?;
         let id = order.id.0;
         let replica = self.all.entry(id).or_insert_with(|| {
-            if matches!(order.spec.kind, JobKind::Batch { .. }) || order.grant.attempt.is_some() {
+            // A framework's task runs until it is killed.
+            let is_batch = matches!(order.spec.kind, JobKind::Batch { .. });
+            if (is_batch && order.grant.mesos_task.is_none()) || order.grant.attempt.is_some() {
                 self.ends.push_back((now.0 + RUN_DURATION, id));
             }
             let tasks = order.spec.tasks.iter().map(|task| task.name.clone()).collect();

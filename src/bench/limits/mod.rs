@@ -8,6 +8,7 @@ mod case;
 mod cluster;
 mod configuration;
 mod entries;
+mod frameworks;
 mod jobs;
 mod others;
 mod runs;
@@ -51,6 +52,7 @@ fn cases() -> impl Iterator<Item = &'static Case> {
         alerts::CASES,
         sources::CASES,
         topics::CASES,
+        frameworks::CASES,
         others::CASES,
     ]
     .into_iter()

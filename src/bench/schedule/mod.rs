@@ -7,7 +7,7 @@ mod check;
 mod durable;
 mod harness;
 mod memory;
-mod processes;
+pub(crate) mod processes;
 mod report;
 pub mod trace;
 mod workload;

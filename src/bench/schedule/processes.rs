@@ -23,8 +23,9 @@ use crate::config::ScheduleCase;
 use crate::error::BenchError;
 use crate::millis;
 use crate::model::job::JobSpec;
+use crate::model::resources::Resources;
 use crate::observe::metrics::{AGENTS_CONNECTED, ALLOCATIONS};
-use crate::state::snapshot;
+use crate::state::{State, snapshot};
 use crate::subprocess::{ServerProcess, wait_until};
 
 const METRICS_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,7 +45,8 @@ pub(super) async fn run(
     servers: u8,
     dir: &Path,
 ) -> Result<Vec<ScheduleSample>, BenchError> {
-    let mut cluster = ProcessCluster::start(size, servers, dir).await?;
+    let flags = vec![Vec::new(); servers.into()];
+    let mut cluster = ProcessCluster::start(size.nodes, size.capacity(0), &flags, dir).await?;
     let mut jobs = size.services("job", size.per_job())?;
     let mut leader = cluster.wait_for_agents().await?;
     let begin = Instant::now();
@@ -67,11 +69,7 @@ pub(super) async fn run(
         jobs.extend(probe);
     }
 
-    let file = dir.join("snapshot");
-    save_snapshot(&cluster.servers[leader], &file).await?;
-    cluster.stop().await;
-    let mut input = BufReader::new(File::open(file).map_err(failure)?);
-    let state = snapshot::read(&mut input).map_err(failure)?;
+    let state = cluster.into_state(leader, dir).await?;
     let checked = check_complete(&state, &jobs)?;
     for sample in &mut samples {
         sample.checked = checked;
@@ -85,8 +83,8 @@ pub(super) async fn run(
 }
 
 /// The processes; they are killed when this is dropped.
-struct ProcessCluster {
-    servers: Vec<ServerProcess>,
+pub(crate) struct ProcessCluster {
+    pub(crate) servers: Vec<ServerProcess>,
     agents: Child,
     agents_log: PathBuf,
     nodes: u32,
@@ -95,23 +93,29 @@ struct ProcessCluster {
 }
 
 impl ProcessCluster {
-    async fn start(size: WorkloadSize, count: u8, dir: &Path) -> Result<Self, BenchError> {
-        let first = ServerProcess::start(dir, "s1", &[]).await?;
+    /// Starts a server for each list of additional flags, and the agents.
+    pub(crate) async fn start(
+        nodes: u32,
+        capacity: Resources,
+        flags: &[Vec<&str>],
+        dir: &Path,
+    ) -> Result<Self, BenchError> {
+        let first = ServerProcess::start(dir, "s1", &flags[0]).await?;
         let (join, client) = (first.rpc.clone(), first.cluster.clone());
         let mut servers = vec![first];
-        for number in 2..=count {
-            let name = format!("s{number}");
-            servers.push(ServerProcess::start(dir, &name, &["--join", join.as_str()]).await?);
+        for (more, number) in flags[1..].iter().zip(2..) {
+            let more = [more.as_slice(), &["--join", join.as_str()]].concat();
+            servers.push(ServerProcess::start(dir, &format!("s{number}"), &more).await?);
         }
         wait_until("all servers to vote", async || {
-            client.voters().await.is_ok_and(|voters| voters == usize::from(count))
+            client.voters().await.is_ok_and(|voters| voters == flags.len())
         })
         .await?;
         let addrs: Vec<&str> = servers.iter().map(|server| server.rpc.as_str()).collect();
-        let (capacity, agents_log) = (size.capacity(0), dir.join("agents.log"));
+        let agents_log = dir.join("agents.log");
         let agents = orch()?
             .args(["agent", "--insecure", "--name", "sim"])
-            .arg(format!("--simulate={}", size.nodes))
+            .arg(format!("--simulate={nodes}"))
             .arg(format!("--join={}", addrs.join(",")))
             .arg(format!("--cpu={}", capacity.cpu_milli / 1000))
             .arg(format!("--memory={}Gi", capacity.memory >> 30))
@@ -121,11 +125,11 @@ impl ProcessCluster {
             .stderr(File::create(&agents_log).map_err(failure)?)
             .spawn()
             .map_err(failure)?;
-        Ok(Self { servers, agents, agents_log, nodes: size.nodes, replicas: 0 })
+        Ok(Self { servers, agents, agents_log, nodes, replicas: 0 })
     }
 
     /// Waits until all agents are connected to one server, and returns that leader's position.
-    async fn wait_for_agents(&mut self) -> Result<usize, BenchError> {
+    pub(crate) async fn wait_for_agents(&mut self) -> Result<usize, BenchError> {
         let begin = Instant::now();
         loop {
             for (position, server) in self.servers.iter().enumerate() {
@@ -200,12 +204,20 @@ impl ProcessCluster {
         Ok(ScheduleSample { what, placed: placements, total, figures, ..ScheduleSample::default() })
     }
 
-    async fn stop(mut self) {
+    /// Stops all processes, and returns the leader's last state.
+    pub(crate) async fn into_state(
+        mut self,
+        leader: usize,
+        dir: &Path,
+    ) -> Result<State, BenchError> {
+        let file = dir.join("snapshot");
+        save_snapshot(&self.servers[leader], &file).await?;
         // An error means that the process has ended already.
         for server in &mut self.servers {
             let _ = server.process.kill().await;
         }
         let _ = self.agents.kill().await;
+        snapshot::read(&mut BufReader::new(File::open(file).map_err(failure)?)).map_err(failure)
     }
 }
 
