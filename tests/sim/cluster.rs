@@ -37,6 +37,8 @@ pub const RPC: u16 = 7401;
 pub const API: u16 = 7400;
 /// Marathon's API.
 pub const MARATHON: u16 = 8080;
+/// Mesos' API.
+pub const MESOS: u16 = 5050;
 pub const ZK: u16 = 2181;
 
 /// Delay before a server that stopped by itself is restarted.
@@ -145,6 +147,12 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
         api_addr,
         rpc_addr,
         nats_addr: None,
+        mesos: super::framework::is_enabled().then(|| orch::model::mesos::MesosConfig {
+            addr: server_addr(number, MESOS),
+            tls: false,
+            anonymous: None,
+            zk_path: None,
+        }),
         marathon: Some(orch::model::marathon::Config {
             addr: server_addr(number, MARATHON),
             tls: false,

@@ -17,6 +17,7 @@ mod cluster;
 mod declared;
 mod disk;
 mod ensemble;
+mod framework;
 mod http;
 mod invariants;
 mod kernel;

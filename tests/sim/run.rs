@@ -16,6 +16,7 @@ use super::agents::Fleet;
 use super::autoscale;
 use super::cluster::{Cluster, Setup};
 use super::declared;
+use super::framework;
 use super::http::Client;
 use super::kernel::{HostId, SimContext, with_context};
 use super::migration::Migration;
@@ -48,7 +49,7 @@ const MIGRATION_TIMEOUT: Duration = Duration::from_secs(120);
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 35] = [
+pub const EXPECTED: [&str; 36] = [
     "acknowledged writes",
     "alerts delivered",
     "client cut off",
@@ -80,6 +81,7 @@ pub const EXPECTED: [&str; 35] = [
     "snapshots restored",
     "stale reads",
     "streams resumed",
+    "tasks of frameworks",
     "terms with a leader",
     "variables deleted",
     "watch events",
@@ -153,6 +155,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
 /// Runs a seed on this thread.
 pub fn seed(seed: u64, plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
     clock::seed_thread(seed);
+    framework::reset(seed);
     with_context(|scene| *scene = SimContext::default());
     let trace = Trace::new(plan.live_trace);
     let _watched = watchdog::begin(seed, trace.clone());
@@ -226,6 +229,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     let mut fleet = Fleet::start(&mut cluster);
     let autoscales = autoscale::begin(&mut cluster);
     let pushers = source::begin(&mut cluster);
+    let scheduler = framework::begin(&mut cluster);
     let administrator = Administrator::begin(&mut cluster);
     let mut nemesis = Nemesis::new(&mut cluster);
     let mut upgrade = Upgrade::new(&cluster, plan.storm);
@@ -261,7 +265,9 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     });
     let moved = migration.close(&mut cluster, RECOVERY_TIMEOUT);
     clients.into_iter().for_each(|client| cluster.kernel.end(client, false));
+    framework::stop_launches();
     fleet.heal(&mut cluster);
+    let launched = scheduler.map_or(0, |host| framework::end(&mut cluster, host));
     let syncs = pushers.first().map_or(0, |pusher| source::end(&mut cluster, *pusher));
     if autoscales {
         autoscale::end(&mut cluster);
@@ -296,6 +302,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     counts.insert("autoscaled services", autoscales.into());
     counts.insert("messages consumed", messages);
     counts.insert("syncs of sources", syncs);
+    counts.insert("tasks of frameworks", launched);
     counts.extend(ledger.counts());
     counts.extend(happened);
     counts.extend(foundings);
