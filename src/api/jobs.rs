@@ -115,6 +115,11 @@ pub(super) async fn read_job_spec(
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.view(query.consistency).await?;
     let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
+    if view.state.frameworks().of_job(&id).is_some() {
+        return Err(Problem::conflict(format!(
+            "job {id} is a Mesos framework, and has no job file; list its tasks with: orch ps {id}"
+        )));
+    }
     let spec = match query.version {
         None => known.spec(),
         Some(wanted) => known

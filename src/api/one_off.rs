@@ -111,6 +111,12 @@ fn check_job(state: &ClusterState, id: &JobId, job: &Job) -> Result<(), Problem>
              {project}"
         )));
     }
+    if job.spec().kind == JobKind::Framework {
+        return Err(Problem::conflict(format!(
+            "job {id} is a Mesos framework, and has no image of its own; remove --new to run the \
+             command in one of its tasks"
+        )));
+    }
     if job.spec().kind == JobKind::Workflow {
         return Err(Problem::conflict(format!(
             "job {id} has runs instead of replicas; start one with: orch runs start {id}"

@@ -54,7 +54,7 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
                 put(&mut file, "retries", json!(retries));
             }
         }
-        JobKind::Workflow => {}
+        JobKind::Workflow | JobKind::Framework => {}
     }
     put_unless_empty(&mut file, "replicas_owner", json!(spec.replicas_owner));
     if let Some(policy) = &spec.autoscale {

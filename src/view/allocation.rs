@@ -19,6 +19,9 @@ pub struct AllocationRow {
     pub index: u32,
     /// For example `a17`; absent if it is not placed.
     pub id: Option<String>,
+    /// Its task ID, if a Mesos framework has launched it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesos_task_id: Option<String>,
     /// The node; absent if it is not placed.
     pub node: Option<String>,
     /// The version of the job.

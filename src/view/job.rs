@@ -8,6 +8,7 @@ use super::allocation::AllocationRow;
 use super::anomaly::AnomalyRow;
 use super::autoscale::AutoscaleStatus;
 use super::deployment::DeploymentRow;
+use super::framework::FrameworkStatus;
 use super::incident::IncidentRow;
 use super::run::{RunRow, ScheduleRow};
 use super::source::{CommitRow, JobSource};
@@ -22,17 +23,18 @@ pub struct JobRow {
     pub job: String,
     /// The current version, from 1.
     pub version: u64,
-    /// `service`, `batch`, `system` or `workflow`.
+    /// `service`, `batch`, `system`, `workflow` or `framework`.
     pub r#type: String,
     /// Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
     /// replicas run until they are replaced), `running` (all replicas are ready and up to date),
     /// `degraded` (some replicas are ready), `failed` (no replica is ready, and some have failed),
     /// `stopping`, `stopped`. Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`,
     /// `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
-    /// by how the last one has ended; `stopped`.
+    /// by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
+    /// while disconnected, `stopping`, `stopped`.
     pub state: String,
     /// Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-    /// runs that have not ended.
+    /// runs that have not ended; for a framework, that of such tasks.
     pub desired: u32,
     /// Replicas with all tasks running.
     pub running: u32,
@@ -125,6 +127,9 @@ pub struct JobStatus {
     /// The jobs of its project that are restarted after each of its updates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts_jobs: Vec<String>,
+    /// The Mesos framework that launches its tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub framework: Option<FrameworkStatus>,
 }
 
 /// The image that an image name resolved to in a version.

@@ -24,6 +24,7 @@ pub mod deployment;
 pub mod endpoint;
 pub mod event;
 pub mod files;
+pub mod framework;
 pub mod graph;
 pub mod incident;
 pub mod job;

@@ -63,6 +63,12 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     if let (None, Some(copy)) = (crashed, status.allocations.iter().find(failing)) {
         add(format!("orch logs {name}.{}", copy.index), "show its output");
     }
+    if let Some(framework) = &status.framework {
+        if framework.teardown_at.is_some() {
+            add(format!("orch stop {name}"), "remove the framework and stop its tasks now");
+        }
+        return steps;
+    }
     if let Some(unplaced) = &status.unplaced {
         let has = |code| {
             unplaced.refusals.iter().any(|refusal| {

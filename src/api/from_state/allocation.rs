@@ -52,6 +52,7 @@ impl AllocationEntry {
 pub(crate) fn entries(state: &State, id: &JobId, job: &Job, all: bool) -> Vec<AllocationEntry> {
     let mut entries: Vec<AllocationEntry> = match job.spec().kind {
         JobKind::System => of_system(state, id, job),
+        JobKind::Framework => Vec::new(),
         _ => of_replicas(state, id, job),
     };
     let shown: BTreeSet<AllocId> = entries.iter().map(|entry| entry.key.alloc).collect();
@@ -132,6 +133,7 @@ pub(super) fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
 /// Whether its agent gave up, and it is waiting to be rescheduled.
 pub(super) fn gave_up(job: &Job, alloc: &Allocation) -> bool {
     alloc.status == AllocStatus::Failed
+        && alloc.framework_task().is_none()
         && matches!(alloc.desired, Desired::Run)
         && job.runs_current(alloc.version)
 }
@@ -206,6 +208,7 @@ impl<'s> RowBuilder<'s> {
             job: entry.key.job.name.to_string(),
             index: entry.key.index,
             id: None,
+            mesos_task_id: None,
             node: entry.node.as_ref().map(ToString::to_string),
             version: job.current().version,
             state: AllocStatus::Pending.as_str().to_owned(),
@@ -270,6 +273,7 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         job: alloc.job.name.to_string(),
         index: alloc.index,
         id: Some(alloc.id.to_string()),
+        mesos_task_id: alloc.framework_task().map(str::to_owned),
         node: Some(alloc.node.to_string()),
         version: alloc.version,
         state: state_name(alloc).to_owned(),

@@ -30,7 +30,7 @@ fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) 
         (Desired::Run, None) => (true, "is about to be stopped".to_owned()),
         (Desired::Run, Some(job)) => match job.spec_of(alloc.version).kind {
             JobKind::System => (true, "is a system job and stops last".to_owned()),
-            JobKind::Batch { .. } | JobKind::Workflow => (
+            JobKind::Batch { .. } | JobKind::Workflow | JobKind::Framework => (
                 false,
                 match drain.deadline {
                     Some(_) => "keeps running until it ends or the deadline passes".to_owned(),
@@ -47,6 +47,7 @@ fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) 
         message: match kind {
             Some(JobKind::Batch { .. }) => format!("batch job {name} {what}"),
             Some(JobKind::Workflow) => format!("a step of {name} {what}"),
+            Some(JobKind::Framework) => format!("framework task {name} {what}"),
             _ => format!("{name} {what}"),
         },
         replica: Some(name),

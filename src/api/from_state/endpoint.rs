@@ -27,7 +27,7 @@ fn of_replica(
     port: Option<&PortName>,
 ) -> Vec<Endpoint> {
     let node = state.node(&alloc.node).map_or_else(String::new, |node| node.address.clone());
-    let spec = job.spec_of(alloc.version);
+    let spec = alloc.own_spec.as_ref().unwrap_or_else(|| job.spec_of(alloc.version));
     let host = |name: &PortName| {
         let own = spec.tasks.iter().find_map(|task| task.options.addresses.get(name));
         own.map_or_else(|| node.clone(), ToString::to_string)

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::allocation::{self, AllocationEntry, RowBuilder};
 use super::deployment;
+use super::framework;
 use super::image;
 use super::incident;
 use super::run;
@@ -71,6 +72,23 @@ fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
     }
 }
 
+/// The tasks of a framework that have not ended, without reading them.
+fn count_tasks(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
+    let (totals, live) = (state.totals_of(id), state.live_count(id) as u32);
+    if !job.active() {
+        return ReplicaCounts { stopping: live, ..ReplicaCounts::default() };
+    }
+    ReplicaCounts {
+        desired: live,
+        live,
+        running: totals.count(AllocStatus::Running),
+        healthy: totals.available,
+        up_to_date: totals.available,
+        trouble: framework::disconnection(state, id),
+        ..ReplicaCounts::default()
+    }
+}
+
 /// The counts of a service whose replicas are all ready, without reading them; none for other jobs.
 fn count_steady(state: &State, id: &JobId, job: &Job) -> Option<ReplicaCounts> {
     let (totals, desired) = (state.totals_of(id), job.replicas());
@@ -94,6 +112,9 @@ fn count_steady(state: &State, id: &JobId, job: &Job) -> Option<ReplicaCounts> {
 fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     if job.spec().kind == JobKind::Workflow {
         return count_runs(state, id);
+    }
+    if job.spec().kind == JobKind::Framework {
+        return count_tasks(state, id, job);
     }
     if let Some(counts) = count_steady(state, id, job) {
         return counts;
@@ -202,6 +223,9 @@ fn state_name(job: &Job, counts: &ReplicaCounts) -> &'static str {
             (0, 1..) => "failed",
             (0, 0) => "waiting",
         };
+    }
+    if job.spec().kind == JobKind::Framework {
+        return if counts.trouble.is_some() { "degraded" } else { "running" };
     }
     if let JobKind::Batch { .. } = job.spec().kind {
         return match (counts.running, counts.live) {
@@ -332,6 +356,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
             .chain(standby(state, id, job))
             .chain(incident::scrape_warning(state, id))
             .collect(),
+        framework: framework::status(state, id, job),
         blocked_by: blocking_job(state, job),
         restarts_jobs: state
             .restarted_after(id)
@@ -366,6 +391,9 @@ fn exposed(state: &State, job: &Job) -> Vec<ExposedPort> {
 
 /// Unplaced replicas that could be placed now, by number.
 pub(crate) fn missing(state: &State, id: &JobId, job: &Job) -> Vec<u32> {
+    if job.spec().kind == JobKind::Framework {
+        return Vec::new();
+    }
     if matches!(job.spec().kind, JobKind::Service { .. }) {
         if !job.active() || state.is_steady(id, job) {
             return Vec::new();
@@ -587,7 +615,7 @@ fn above_quota(state: &State, spec: &JobSpec) -> Option<String> {
     let replicas = match spec.kind {
         JobKind::Service { replicas } => replicas,
         JobKind::Batch { completions, .. } if spec.placement.gang => completions,
-        JobKind::Batch { .. } | JobKind::System | JobKind::Workflow => 1,
+        JobKind::Batch { .. } | JobKind::System | JobKind::Workflow | JobKind::Framework => 1,
     };
     let own = state.live_of(&id).map(|alloc| QuotaUsage::one(alloc.reserved));
     let others = own.fold(state.projects().held(project), QuotaUsage::minus);
@@ -707,5 +735,7 @@ pub(super) fn change_name(change: JobChange) -> &'static str {
         JobChange::ImageChanged => "image changed",
         JobChange::DependencyChanged => "dependency changed",
         JobChange::Resized => "resized",
+        JobChange::Subscribed => "subscribed",
+        JobChange::Disconnected => "disconnected",
     }
 }

@@ -9,6 +9,7 @@ mod drain;
 pub(super) mod endpoint;
 pub(super) mod event;
 pub(crate) mod expose;
+mod framework;
 pub(super) mod graph;
 pub(super) mod image;
 pub(super) mod job;

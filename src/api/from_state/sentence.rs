@@ -2,7 +2,7 @@
 
 use super::allocation::newest;
 use super::job::ReplicaCounts;
-use super::{incident, run, unplaced};
+use super::{framework, incident, run, unplaced};
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::incident::Incident;
@@ -119,6 +119,7 @@ impl SummaryInput<'_> {
             },
             (None, false, JobKind::Batch { completions, .. }) => self.batch(completions),
             (None, false, JobKind::Workflow) => self.of_runs(),
+            (None, false, JobKind::Framework) => framework::summary(self.state, id),
             (None, false, _) => self.of_deployment().unwrap_or_else(|| self.of_replicas()),
         };
         // A reverted deployment, or a replica that fails at the moment, is explained above.
@@ -127,6 +128,7 @@ impl SummaryInput<'_> {
             let is_reverted = latest.is_some_and(|latest| latest.reverts.is_some())
                 && !job.runs_current(one.last.version);
             !is_reverted
+                && job.spec().kind != JobKind::Framework
                 && !matches!(
                     self.worst_problem(),
                     Some(

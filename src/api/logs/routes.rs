@@ -32,7 +32,7 @@ use crate::limits::{
     API_LOG_SOURCES_MAX, ENDED_ALLOCATION_KEPT_MS, LOG_CONTEXT_LINES_MAX, LOG_TAIL_LINES_MAX,
 };
 use crate::model::allocation::{AllocStatus, Allocation};
-use crate::model::job::JobSpec;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::log_match::FieldCondition;
 use crate::model::name::{AllocId, JobId, JobName, TaskName};
 use crate::model::node::NodeState;
@@ -252,6 +252,9 @@ impl LogOptions {
 
 /// The names of a job's tasks, including those of its steps.
 pub(super) fn task_names(spec: &JobSpec) -> Vec<&str> {
+    if spec.kind == JobKind::Framework {
+        return vec![spec.name.as_str()];
+    }
     let steps = spec.workflow.iter().flat_map(|workflow| workflow.tasks());
     let tasks = spec.tasks.iter().chain(steps.flat_map(|step| &step.tasks));
     tasks.map(|task| task.name.as_str()).collect()

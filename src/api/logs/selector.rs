@@ -16,6 +16,9 @@ use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
 use crate::state::{Job, State};
 
+/// The last tasks of a framework, which are read even if they have ended.
+const FRAMEWORK_TASKS_READ: usize = 20;
+
 /// Which allocations of a job are read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LogSelector {
@@ -84,6 +87,8 @@ impl LogSelector {
         let everything = self.all || self.version.is_some();
         let newest: BTreeSet<AllocId> = if everything {
             BTreeSet::new()
+        } else if job.spec().kind == JobKind::Framework && self.index.is_none() {
+            state.newest_of(id).take(FRAMEWORK_TASKS_READ).map(|alloc| alloc.id).collect()
         } else {
             newest(state, id).into_values().map(|alloc| alloc.id).collect()
         };
@@ -118,6 +123,9 @@ impl LogSelector {
                 "{what} has no logs of its own; for a job that a step starts, use: orch logs {child} \
                  --all"
             ),
+            (None, None) if job.spec().kind == JobKind::Framework => {
+                format!("{what} has no logs: no task was launched, or it has expired")
+            }
             (None, None) if has_ended => format!(
                 "{what} has ended without logs; those of a cached step are in the run that its \
                  result is from, see: orch runs status {what}"

@@ -48,6 +48,15 @@ fn volumes_of<'s>(
     })
 }
 
+/// The node and specification of each kept task of a framework; empty for other jobs.
+fn framework_tasks<'s>(
+    state: &'s State,
+    id: &JobId,
+) -> impl Iterator<Item = (&'s NodeName, &'s JobSpec)> + use<'s> {
+    let allocs = state.frameworks().of_job(id).map(|_| state.allocs_of(id));
+    allocs.into_iter().flatten().filter_map(|alloc| Some((&alloc.node, alloc.own_spec.as_deref()?)))
+}
+
 /// Whether a caller could assign any name to a project.
 pub(super) fn may_claim(caller: &Caller) -> bool {
     caller.may(Permission::new(Verb::Write, Kind::Project), None)
@@ -59,9 +68,9 @@ impl VolumeCatalog {
         blocking(context, move || {
             let mut declared = BTreeMap::<_, VolumeDeclaration>::new();
             for (id, job) in state.jobs() {
-                for (name, has_driver) in
-                    job.versions.iter().flat_map(|one| volumes_of(&state, &one.spec))
-                {
+                let versions = job.versions.iter().map(|one| &*one.spec);
+                let specs = versions.chain(framework_tasks(&state, id).map(|(_, spec)| spec));
+                for (name, has_driver) in specs.flat_map(|spec| volumes_of(&state, spec)) {
                     let declaration = declared.entry(name).or_default();
                     declaration.jobs.insert(id.clone());
                     declaration.has_driver = has_driver;
@@ -168,6 +177,11 @@ impl VolumeCatalog {
         for (id, job) in self.state.jobs() {
             // Anonymous volumes have no name in the state.
             nodes.extend(job.volume_nodes.values().filter(|_| wanted("", &id.project)));
+            for (node, spec) in framework_tasks(&self.state, id) {
+                if volumes_of(&self.state, spec).any(|(name, _)| wanted(&name, &id.project)) {
+                    nodes.insert(node);
+                }
+            }
             if volumes_of(&self.state, job.spec()).any(|(name, _)| wanted(&name, &id.project)) {
                 nodes.extend(job.homes.values().chain(self.state.live_of(id).map(|one| &one.node)));
             }

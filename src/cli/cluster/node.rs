@@ -253,8 +253,7 @@ fn describe(status: &NodeStatus, output: &Output) -> String {
     }
     if !status.placed.is_empty() {
         text.push('\n');
-        let rows = status.placed.iter().map(|row| ps::cells(row, output));
-        text.push_str(&output.table(ps::headers(output), rows));
+        text.push_str(&ps::table(&status.placed, output));
         text.push('\n');
     }
     text

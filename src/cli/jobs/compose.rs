@@ -15,7 +15,7 @@ pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::prepare::{Submission, prepare, preview};
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
-use super::stop::{JobActivity, jobs_in};
+use super::stop::{JobActivity, has_job_file, jobs_in};
 use crate::access::secret;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -159,7 +159,7 @@ pub(crate) async fn handle_orphans(
     remove: bool,
     context: &Context,
 ) -> Result<(), Failure> {
-    let jobs = jobs_in(&application.project, context).await?;
+    let jobs = jobs_in(&application.project, has_job_file, context).await?;
     let has_left = |(id, now): &(JobId, JobActivity)| {
         *now == JobActivity::Running && !application.names.contains(&id.name)
     };

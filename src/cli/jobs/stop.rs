@@ -125,7 +125,7 @@ async fn of_files(args: &StopArgs, context: &Context) -> Result<Vec<JobId>, Fail
     let projects: BTreeSet<&ProjectName> = named.iter().map(|id| &id.project).collect();
     let mut found = Vec::new();
     for project in projects {
-        let rows = jobs_in(project, context).await?;
+        let rows = jobs_in(project, |_| true, context).await?;
         let rows = rows.into_iter().filter(|(_, now)| *now != JobActivity::Ended || args.purge);
         found.extend(rows.map(|(id, _)| id).filter(|id| named.contains(id)));
     }
@@ -137,7 +137,7 @@ pub(crate) async fn running_in(
     project: &ProjectName,
     context: &Context,
 ) -> Result<Vec<JobId>, Failure> {
-    let rows = jobs_in(project, context).await?;
+    let rows = jobs_in(project, |_| true, context).await?;
     Ok(rows.into_iter().filter(|(_, now)| *now != JobActivity::Ended).map(|(id, _)| id).collect())
 }
 
@@ -149,9 +149,15 @@ pub(crate) enum JobActivity {
     Ended,
 }
 
-/// The jobs of a project, and whether they run.
+/// Whether a job has a job file; a Mesos framework has none.
+pub(crate) fn has_job_file(row: &JobRow) -> bool {
+    row.r#type != "framework"
+}
+
+/// The `wanted` jobs of a project, and whether they run.
 pub(crate) async fn jobs_in(
     project: &ProjectName,
+    wanted: fn(&JobRow) -> bool,
     context: &Context,
 ) -> Result<Vec<(JobId, JobActivity)>, Failure> {
     let query = ListJobs {
@@ -172,7 +178,7 @@ pub(crate) async fn jobs_in(
             row.job.parse().map_err(|error| Failure::failed(format!("{}: {error}", row.job)));
         Ok((JobId { project: project.clone(), name: name? }, now(&row)))
     };
-    rows.into_iter().map(id).collect()
+    rows.into_iter().filter(wanted).map(id).collect()
 }
 
 /// Waits until the jobs have stopped; with `purge`, until they are gone.

@@ -304,6 +304,7 @@ async fn find(
             let several = status.row.r#type != "workflow"
                 && (status.row.desired > 1
                     || status.row.r#type == "system"
+                    || status.framework.is_some()
                     || status.allocations.iter().any(|copy| copy.index > 0));
             let prefix = LinePrefix {
                 job: Some(id.clone()),

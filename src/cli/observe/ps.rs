@@ -49,11 +49,25 @@ pub(crate) async fn run(args: PsArgs, context: &Context) -> Outcome {
 }
 
 fn print(rows: &[AllocationRow], output: &Output) -> Result<(), Failure> {
-    output.rows(rows, headers(output), "no replicas", |row| cells(row, output))
+    let task_ids = has_task_ids(rows);
+    output.rows(rows, &headers(task_ids, output), "no replicas", |row| cells(row, task_ids, output))
+}
+
+/// A table of replicas, as text.
+pub(crate) fn table(rows: &[AllocationRow], output: &Output) -> String {
+    let task_ids = has_task_ids(rows);
+    output.table(&headers(task_ids, output), rows.iter().map(|row| cells(row, task_ids, output)))
+}
+
+/// The position of the Mesos task ID, in tables with tasks of a framework.
+const TASK_ID_COLUMN: usize = 2;
+
+fn has_task_ids(rows: &[AllocationRow]) -> bool {
+    rows.iter().any(|row| row.mesos_task_id.is_some())
 }
 
 /// The columns of a table of replicas.
-pub(crate) fn headers(output: &Output) -> &'static [&'static str] {
+fn headers(task_ids: bool, output: &Output) -> Vec<&'static str> {
     const ALL: [&str; 13] = [
         "REPLICA",
         "ID",
@@ -69,11 +83,15 @@ pub(crate) fn headers(output: &Output) -> &'static [&'static str] {
         "CONTAINER",
         "PLACED",
     ];
-    if output.is_wide() { &ALL } else { ALL.split_at(11).0 }
+    let mut headers = if output.is_wide() { ALL.to_vec() } else { ALL[..11].to_vec() };
+    if task_ids {
+        headers.insert(TASK_ID_COLUMN, "TASK");
+    }
+    headers
 }
 
 /// The cells of a replica, in the order of [`headers`].
-pub(crate) fn cells(row: &AllocationRow, output: &Output) -> Vec<Cell> {
+fn cells(row: &AllocationRow, task_ids: bool, output: &Output) -> Vec<Cell> {
     let up = match row.state.as_str() {
         "running" | "stopping" => age_or_dash(output.now, row.started_at),
         _ => "-".to_owned(),
@@ -91,6 +109,9 @@ pub(crate) fn cells(row: &AllocationRow, output: &Output) -> Vec<Cell> {
         up.into(),
         or_dash(message(row)).into(),
     ];
+    if task_ids {
+        cells.insert(TASK_ID_COLUMN, or_dash(row.mesos_task_id.clone().unwrap_or_default()).into());
+    }
     if output.is_wide() {
         cells.push(or_dash(row.container_id.clone().unwrap_or_default()).into());
         cells.push(age_or_dash(output.now, row.created_at).into());

@@ -202,6 +202,15 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         age(output.now, row.created_at),
         age(output.now, row.changed_at)
     ));
+    if let Some(framework) = &status.framework {
+        let (name, id, state) = (&framework.name, &framework.id, &framework.state);
+        let since = age(output.now, framework.since);
+        text.push_str(&printable(&format!("framework: {name}, ID {id}, {state} {since} ago")));
+        text.extend(
+            framework.teardown_at.map(|at| format!(", teardown {}", until(output.now, at))),
+        );
+        text.push('\n');
+    }
     if let Some(owner) = &status.source {
         text.push_str(&format!("source: {}", owner.name));
         text.extend(owner.commit.iter().map(|one| format!(", {}", source::show::commit_line(one))));
@@ -272,8 +281,7 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     text.push_str(&incidents(status, output));
     if !status.allocations.is_empty() {
         text.push('\n');
-        let rows = status.allocations.iter().map(|row| ps::cells(row, output));
-        text.push_str(&output.table(ps::headers(output), rows));
+        text.push_str(&ps::table(&status.allocations, output));
         text.push('\n');
     }
     let checks = checks(&status.allocations);

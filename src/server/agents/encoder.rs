@@ -35,7 +35,8 @@ impl AssignmentEncoder {
     /// The same bytes as those of [`codec::to_bytes`].
     pub(crate) fn encode(&mut self, assignment: &Assignment) -> Result<Vec<u8>, CodecError> {
         let Assignment { id, version, index, grant, spec, owners } = assignment;
-        let has_own_spec = grant.attempt.is_some() || grant.isolated_as.is_some();
+        let has_own_spec =
+            grant.attempt.is_some() || grant.isolated_as.is_some() || grant.mesos_task.is_some();
         if has_own_spec || !owners.is_empty() {
             return codec::to_bytes(assignment);
         }

@@ -85,6 +85,10 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
     let (project, name) = (id.project.to_string(), id.name.to_string());
     let gone = v1::Service { project, job: name, gone: true, ..v1::Service::default() };
     let Some(job) = state.job(id) else { return gone };
+    // A framework's tasks are unrelated programs, not replicas behind one name.
+    if state.frameworks().of_job(id).is_some() {
+        return gone;
+    }
     let mut ports = ServicePorts::default();
     let mut replicas: Vec<_> = state
         .endpoints(id, job)

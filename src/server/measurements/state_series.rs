@@ -58,7 +58,7 @@ pub(super) fn cap_notice(state: &State, max: usize) -> Option<String> {
 
 /// The replicas or runs of a job that is not stopped.
 fn progress_series(state: &State, id: &JobId, job: &Job) -> Option<SampleGroup> {
-    if !job.active() || matches!(job.spec().kind, JobKind::Batch { .. }) {
+    if !job.active() || matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework) {
         return None;
     }
     let mut group =

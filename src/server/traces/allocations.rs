@@ -50,7 +50,8 @@ fn cause(state: &State, alloc: &Allocation) -> Option<(Option<SpanContext>, Time
         let began = run.steps.get(usize::from(attempt.step))?.began_at;
         return Some((Some(state.step_span(run, attempt.step)), began.unwrap_or(alloc.created_at)));
     }
-    let job = state.job(&alloc.job)?;
+    // A framework's task is not caused by a version of its job.
+    let job = state.job(&alloc.job).filter(|_| alloc.framework_task().is_none())?;
     if runs_to_end(state, alloc) {
         return job.version(alloc.version).map(|version| (version.trace, version.at));
     }

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobfile::compose::Application;
 use crate::jobfile::{Format, read_in};
-use crate::jobs::stop::{JobActivity, jobs_in};
+use crate::jobs::stop::{JobActivity, has_job_file, jobs_in};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::job::{JobSpec, SharedNetwork};
 use crate::model::name::{JobId, NetworkName};
@@ -41,7 +41,7 @@ pub(super) async fn changed(
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
-    let jobs = jobs_in(&application.project, context).await?;
+    let jobs = jobs_in(&application.project, has_job_file, context).await?;
     let running = jobs.into_iter().filter(|(_, now)| *now != JobActivity::Ended);
     let files = running.map(async |(id, _)| spec_of(&id, context).await.map(|file| (id, file)));
     let files: Vec<_> =

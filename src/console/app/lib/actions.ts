@@ -57,12 +57,14 @@ export function rollback(of: Job, version?: number): Action {
   };
 }
 
-export function stop(of: Job): Action {
+export function stop(of: Job, framework = false): Action {
   const name = jobName(of);
   return {
     title: `Stop ${name}`,
     confirm: 'Stop',
-    text: 'Stops all replicas. A stopped job can be started again, unless it is deleted.',
+    text: framework
+      ? 'Stops all tasks and removes the framework. It cannot subscribe with its ID again.'
+      : 'Stops all replicas. A stopped job can be started again, unless it is deleted.',
     needs: 'write:job',
     danger: true,
     fields: [{ name: 'purge', label: 'Delete the job and its history', value: '', kind: 'check' }],

@@ -33,6 +33,7 @@
   /** Tabs with a time range. What they show outlives the job. */
   const HISTORY = ['logs', 'usage', 'events'];
   const workflow = $derived(status?.type === 'workflow');
+  const framework = $derived(status?.type === 'framework');
   /** Beside the schedules there is a button already. */
   const pauses = $derived.by(() => {
     const active = (status?.runs ?? []).filter((run) => !run.ended_at);
@@ -46,7 +47,7 @@
       session.may('logs:job') ? ['logs', 'Logs'] : [],
       ['usage', 'Usage'],
       ['versions', 'Versions'],
-      ['file', 'Job file'],
+      framework ? [] : ['file', 'Job file'],
       ['events', 'Events'],
     ].filter(([path]) => path !== undefined && (status || HISTORY.includes(path))),
   );
@@ -89,14 +90,16 @@
               {verb === 'pause' ? 'Pause all' : 'Resume all'}
             </button>
           {/each}
-        {:else}
+        {:else if !framework}
           <button onclick={() => talk.ask(restart({ project, job }))}>Restart</button>
         {/if}
         {#if status.can_roll_back}<button onclick={() => talk.ask(rollback({ project, job }))}>
             Roll back
           </button>{/if}
         {#if session.may('write:job')}
-          <button class="danger" onclick={() => talk.ask(stop({ project, job }))}>Stop</button>
+          <button class="danger" onclick={() => talk.ask(stop({ project, job }, framework))}>
+            Stop
+          </button>
         {/if}
       </div>
     {/if}

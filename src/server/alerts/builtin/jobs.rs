@@ -126,9 +126,13 @@ pub(super) fn oom_kills(input: &RuleInput) -> Vec<Condition> {
             .values()
             .any(|task| task.exits.as_ref().is_some_and(|exits| exits.survived.is_some()));
         let what = if has_survived { "a process" } else { "a task" };
+        let remedy = match job.spec().kind {
+            JobKind::Framework => "Raise mem in the framework's tasks, or find the leak",
+            _ => "Raise resources.memory in the job file, or find the leak",
+        };
         Some(failure_on(input, id, &killed.node).describe(
             &format!("{what} of {id} was killed: out of memory"),
-            "Raise resources.memory in the job file, or find the leak",
+            remedy,
             &format!("orch status {}", full_name(id)),
         ))
     })
@@ -193,6 +197,7 @@ pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
             JobKind::System => state.live_of(id).count() < desired_replicas(state, job) as usize,
             JobKind::Batch { .. } => is_idle(),
             JobKind::Workflow => state.runs().ready(id).next().is_some() && is_idle(),
+            JobKind::Framework => false,
         };
         if may_wait && input.is_watched(id, job) && waits_for(state, job).is_none() {
             scope.jobs.insert(id.clone());

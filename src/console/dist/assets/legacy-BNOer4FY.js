@@ -1,1 +1,0 @@
-import{bn as e}from"./index-CD7LjThN.js";e();

@@ -1,0 +1,1 @@
+import{bn as e}from"./index-DpdRUDh5.js";e();
