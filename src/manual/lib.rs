@@ -84,6 +84,7 @@ pub const PAGES: &[Page] = pages![
     "api"
     "marathon"
     "marathon-api"
+    "mesos"
     "cron"
     "zookeeper"
     "zookeeper-migration"
