@@ -41,7 +41,7 @@ pub struct Allocation {
     #[serde(default)]
     pub reserved_ports: Box<[(u16, Protocol)]>,
     /// Its own specification, if it differs from its job's version: a step of a run, with
-    /// expressions evaluated.
+    /// expressions evaluated, or a framework's task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_spec: Option<Arc<JobSpec>>,
     /// Whether it should run or stop.
@@ -185,7 +185,7 @@ pub struct Grant {
     /// engine can't change labels.
     #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
     pub adopted: SmallMap<TaskName, String>,
-    /// The Mesos task ID of an adopted container.
+    /// The Mesos task ID of an adopted container, or of a framework's task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task: Sparse<Option<String>>,
     /// The step attempt that it runs, if its job is a workflow; `index` is then the run's number.

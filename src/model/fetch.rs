@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::job::{TaskRuntime, TaskSpec};
+use super::job::{LegacyEnvironment, TaskRuntime, TaskSpec};
 use super::secret::SecretName;
 
 /// Where a container has its sandbox.
@@ -83,6 +83,16 @@ pub struct Scratch {
 }
 
 impl TaskSpec {
+    /// Whether a Mesos framework has launched it.
+    pub fn is_from_framework(&self) -> bool {
+        self.legacy_environment == Some(LegacyEnvironment::Mesos)
+    }
+
+    /// Whether it expects Mesos' sandbox and task ID.
+    pub fn expects_mesos(&self) -> bool {
+        self.is_from_marathon() || self.is_from_framework()
+    }
+
     /// Whether it is a process with volumes, which release 0.2.0 can't start.
     pub fn is_process_with_volumes(&self) -> bool {
         self.runtime == TaskRuntime::Process && !self.volumes.is_empty()
@@ -106,7 +116,7 @@ impl TaskSpec {
     pub fn sandbox_path(&self) -> &'static str {
         let has_variable =
             self.environment.get(MESOS_SANDBOX_VARIABLE).is_some_and(|path| path == MESOS_SANDBOX);
-        if has_variable || self.is_from_marathon() { MESOS_SANDBOX } else { SANDBOX }
+        if has_variable || self.expects_mesos() { MESOS_SANDBOX } else { SANDBOX }
     }
 
     /// Whether one of its volumes is mounted at the sandbox's path.
@@ -118,7 +128,7 @@ impl TaskSpec {
     pub fn needs_sandbox(&self) -> bool {
         let is_process = self.runtime == TaskRuntime::Process;
         let has_links = is_process && !(self.volumes.is_empty() && self.options.scratch.is_empty());
-        let is_asked = !self.options.fetch.is_empty() || self.is_from_marathon() || has_links;
+        let is_asked = !self.options.fetch.is_empty() || self.expects_mesos() || has_links;
         (is_asked || self.names_mesos_sandbox()) && !self.hides_sandbox()
     }
 }

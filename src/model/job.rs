@@ -417,6 +417,8 @@ pub enum JobKind {
     System,
     /// Runs steps that depend on each other, once for each run.
     Workflow,
+    /// Has the tasks that a Mesos framework launches.
+    Framework,
 }
 
 impl JobKind {
@@ -433,7 +435,7 @@ impl JobKind {
     pub fn restart_default(self) -> RestartPolicy {
         match self {
             Self::Batch { .. } => RestartPolicy { attempts: 0, ..RestartPolicy::default() },
-            Self::Service { .. } | Self::System | Self::Workflow => RestartPolicy::default(),
+            _ => RestartPolicy::default(),
         }
     }
 
@@ -631,6 +633,8 @@ pub enum LegacyEnvironment {
     Marathon,
     /// None, and no `PORT` from orch either, which programs would mistake for their own setting.
     Compose,
+    /// Those of a framework's task: `MESOS_TASK_ID` and `MESOS_SANDBOX`, and no `PORT`.
+    Mesos,
 }
 
 /// When an image is pulled.

@@ -81,6 +81,11 @@ impl NodeSpec {
         self.is_at_least_0_3()
     }
 
+    /// Whether its agent can run the tasks of Mesos frameworks.
+    pub fn runs_framework_tasks(&self) -> bool {
+        self.is_at_least_0_3()
+    }
+
     fn is_at_least_0_3(&self) -> bool {
         !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }
@@ -94,6 +99,7 @@ impl NodeSpec {
         };
         if !self.is_at_least_0_3() {
             let newer = [
+                (task.is_from_framework(), "Mesos sandbox"),
                 (task.checks().any(is_newer), "healthcheck"),
                 (task.is_process_with_volumes(), "volumes"),
                 (task.names_mesos_sandbox(), "sandbox"),

@@ -272,7 +272,7 @@ fn quota_violations(spec: &JobSpec, max: &Quota) -> Vec<String> {
             spec.autoscale.as_ref().map_or(replicas, |policy| policy.max)
         }
         JobKind::Batch { parallelism, completions, .. } => parallelism.min(completions),
-        JobKind::System | JobKind::Workflow => 1,
+        JobKind::System | JobKind::Workflow | JobKind::Framework => 1,
     };
     let all = spec.reserved().times(at_once);
     let found = max.amounts().filter_map(|(measure, max)| {

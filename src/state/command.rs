@@ -15,7 +15,9 @@ use super::budgets::BudgetChange;
 use super::certificates::CertificateChange;
 use super::checks::StepChange;
 use super::codec::{self, CodecError};
+use super::frameworks::FrameworkChange;
 use super::marathon::MarathonChange;
+use super::mesos_masters::MesosMasterChange;
 use super::networks::NetworkChange;
 use super::notifications::NotificationChange;
 use super::policies::PolicyChange;
@@ -377,6 +379,10 @@ pub enum Command {
     ChangeNetworks(Box<NetworkChange>),
     /// Changes a topic, or publishes and consumes messages.
     ChangeTopics(Box<TopicChange>),
+    /// Changes a Mesos framework, or its tasks.
+    ChangeFramework(Box<FrameworkChange>),
+    /// Changes how Mesos' clients find the leader.
+    ChangeMesosMasters(Box<MesosMasterChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -403,6 +409,8 @@ macro_rules! match_command {
             $crate::Command::ChangeSource($change) => $each,
             $crate::Command::ChangeNetworks($change) => $each,
             $crate::Command::ChangeTopics($change) => $each,
+            $crate::Command::ChangeFramework($change) => $each,
+            $crate::Command::ChangeMesosMasters($change) => $each,
             $($others)*
         }
     };

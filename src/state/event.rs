@@ -354,6 +354,10 @@ pub enum JobChange {
     DependencyChanged,
     /// Its CPU or memory was changed, and nothing else.
     Resized,
+    /// Its Mesos framework has subscribed.
+    Subscribed,
+    /// Its Mesos framework has lost its stream.
+    Disconnected,
 }
 
 impl JobChange {

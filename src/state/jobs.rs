@@ -218,7 +218,7 @@ impl Job {
             _ if !self.active() => 0,
             JobKind::Service { replicas } => replicas,
             JobKind::Batch { completions, .. } => completions,
-            JobKind::System | JobKind::Workflow => 0,
+            JobKind::System | JobKind::Workflow | JobKind::Framework => 0,
         }
     }
 }
@@ -512,6 +512,7 @@ impl ApplyContext<'_> {
 
     /// Submits an earlier version again, with the current number of replicas.
     pub(super) fn rollback_job(&mut self, id: &JobId, to: Option<u64>) -> Result<Reply, Rejected> {
+        self.state.check_not_framework(id)?;
         let mut job = self.require_job(id)?;
         let refused = |code, message: String| Err(Rejected::new(code, message));
         let target = job.rollback_target(to);
@@ -552,6 +553,7 @@ impl ApplyContext<'_> {
 
     /// Creates a version with the same specification, whose deployment replaces all replicas.
     pub(super) fn restart_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
+        self.state.check_not_framework(id)?;
         let mut job = self.require_job(id)?;
         let version = job.current().version;
         let mut spec = self.check_exposed(job.spec())?;
@@ -689,7 +691,7 @@ impl ApplyContext<'_> {
     pub(super) fn expire_job(&mut self, id: &JobId) {
         let Some(job) = self.state.jobs.get(id).cloned() else { return };
         let version = job.current().version;
-        let done = matches!(job.spec().kind, JobKind::Batch { .. }) && !job.active();
+        let done = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework) && !job.active();
         if !(job.purged || done) || self.state.live_of(id).next().is_some() {
             return;
         }
@@ -713,6 +715,7 @@ impl ApplyContext<'_> {
         self.state.runs.remove_job(id);
         self.state.anomalies.remove_job(id);
         self.state.budgets.remove_job(id);
+        self.state.frameworks.remove_job(id);
         for deployment in &job.deployments {
             self.state.deployments.remove(deployment);
         }

@@ -33,11 +33,13 @@ pub mod event;
 mod expose;
 mod fields;
 pub mod format;
+pub mod frameworks;
 mod id_map;
 pub mod images;
 pub mod incidents;
 mod jobs;
 pub mod marathon;
+pub mod mesos_masters;
 mod moves;
 pub mod networks;
 mod nodes;
@@ -103,6 +105,8 @@ macro_rules! with_tables {
             sources: crate::sources::SourceTable => Source,
             networks: crate::networks::NetworkTable => Network,
             topics: crate::topics::TopicTable => Topic,
+            frameworks: crate::frameworks::FrameworkTable => Framework,
+            mesos_masters: crate::mesos_masters::MesosMasterTable => MesosMaster,
         }
     };
 }

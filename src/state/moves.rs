@@ -12,6 +12,9 @@ use crate::model::reason::Reason;
 
 impl ApplyContext<'_> {
     pub(super) fn move_allocs(&mut self, moves: &[AllocMove]) -> Result<Reply, Rejected> {
+        for alloc in moves.iter().filter_map(|wish| self.state.allocs.get(&wish.alloc)) {
+            self.state.check_not_framework(&alloc.job)?;
+        }
         for wish in moves {
             let Some(known) = self.state.allocs.get(&wish.alloc) else { continue };
             let same_place = wish.to.as_ref() == Some(&known.node);

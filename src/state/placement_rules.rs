@@ -23,7 +23,7 @@ pub struct AvoidedNodes {
     /// Each rule with the nodes of the other job, and their values.
     rules: Vec<(AvoidRule, BTreeSet<NodeName>, BTreeSet<String>)>,
     /// The number of rows that were read for it.
-    lookups: usize,
+    pub(crate) lookups: usize,
 }
 
 impl AvoidedNodes {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::frameworks::LaunchRefusal;
 use super::topics::TopicOutcome;
 use super::znodes::ZkReply;
 use super::{Rejected, RejectedCode, Request, Stamp, State};
 use crate::limits::IDEMPOTENCY_KEPT;
+use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicError;
 
@@ -62,6 +64,10 @@ pub enum Reply {
     },
     /// The results of the first operations of a batch.
     Topics(Vec<Result<TopicOutcome, TopicError>>),
+    /// A framework has subscribed.
+    Subscribed { job: JobId, epoch: u64 },
+    /// The results of the first tasks of a launch; at least one.
+    Launched(Vec<Result<AllocId, LaunchRefusal>>),
 }
 
 /// A stored reply.

@@ -192,6 +192,9 @@ impl ApplyContext<'_> {
                 known.map(|one| one.settings.members.clone()).unwrap_or_default();
             restored.put_project(project);
         }
+        if !other {
+            restored.keep_tasks_ended(now);
+        }
         restored.renew_orders(self.stamp.index);
         *self.state = restored;
         self.begin_separation();

@@ -186,7 +186,7 @@ impl ApplyContext<'_> {
         if home.is_none() && group.is_some_and(|node| *node != row.node) {
             return None;
         }
-        let (reserved, reserved_ports, ports) = self.state.fits_on(&node, spec, &row)?;
+        let reservation = self.state.fits_on(&node, spec, &row)?;
         let previous = row.previous.and_then(|id| self.state.allocs.get(&id)).cloned();
         let at = self.stamp.at;
         let batch = matches!(spec.kind, JobKind::Batch { .. });
@@ -213,22 +213,39 @@ impl ApplyContext<'_> {
                 previous.failures + u32::from(previous.status == AllocStatus::Failed)
             }
         };
+        let images = self.state.image_choices(&job, row.version, &row.node);
+        // The name in the table is shared by all its allocations.
+        let mut alloc = self.new_alloc(Placement { node: node.name.clone(), ..row }, spec, reservation);
+        alloc.grant.images = images;
+        alloc.failures = failures;
+        alloc.failing_since = failing_since.or(in_a_row.map(|_| at));
+        let id = alloc.id;
+        self.state.put_alloc(alloc);
+        self.emit_alloc(id, AllocChange::Placed, &Reason::NONE);
+        if let Some(failed) = previous.filter(|previous| previous.status == AllocStatus::Failed) {
+            self.record_reschedule(&failed);
+        }
+        Some(id)
+    }
+
+    /// The allocation of a placement that was checked, with its ID and address.
+    pub(crate) fn new_alloc(&mut self, row: Placement, spec: &JobSpec, (reserved, reserved_ports, ports): AllocReservation) -> Allocation {
+        let at = self.stamp.at;
         self.state.next_alloc += 1;
         let id = AllocId(self.state.next_alloc);
         let address = self.state.networks.lease(spec, &row.node, id);
         self.work.add_each(usize::from(address.is_some()), cost::JOB);
-        let alloc = Allocation {
+        Allocation {
             id,
             job: row.job.clone(),
             version: row.version,
             index: row.index,
-            node: node.name.clone(),
+            node: row.node.clone(),
             grant: Grant {
                 ports,
                 gpus: row.gpus.into(),
                 generation: self.stamp.index,
                 isolated_as: self.state.isolated_as(&row.job),
-                images: self.state.image_choices(&job, row.version, &row.node),
                 purged_up_to: self.state.purged_up_to(&row.job),
                 address,
                 ..Grant::default()
@@ -243,8 +260,8 @@ impl ApplyContext<'_> {
             tasks: Default::default(),
             message: Reason::NONE.into(),
             previous: row.previous,
-            failures,
-            failing_since: failing_since.or(in_a_row.map(|_| at)),
+            failures: 0,
+            failing_since: None,
             gave_up: false,
             moving: None,
             disconnected_at: None,
@@ -253,14 +270,8 @@ impl ApplyContext<'_> {
             began_at: None,
             health_since: at,
             ready_since: at,
-            notes: vec![self.note(Reason::Placed { node: node.name.clone() })],
-        };
-        self.state.put_alloc(alloc);
-        self.emit_alloc(id, AllocChange::Placed, &Reason::NONE);
-        if let Some(failed) = previous.filter(|previous| previous.status == AllocStatus::Failed) {
-            self.record_reschedule(&failed);
+            notes: vec![self.note(Reason::Placed { node: row.node.clone() })],
         }
-        Some(id)
     }
 
     /// Counts the work of checking a placement, beyond that of its allocation.

@@ -100,6 +100,7 @@ impl State {
     /// Removes an allocation from its table and all indexes.
     pub(crate) fn remove_alloc(&mut self, id: AllocId) {
         let Some(alloc) = self.allocs.remove(&id) else { return };
+        self.frameworks.close_task(&alloc);
         remove_from(&mut self.allocs_of_job, &alloc.job, id);
         remove_from(&mut self.allocs_on_node, &alloc.node, id);
         self.count_unsteady(Some(&alloc), None);

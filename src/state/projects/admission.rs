@@ -39,6 +39,12 @@ impl ApplyContext<'_> {
         spec: &Arc<JobSpec>,
         origin: SpecOrigin,
     ) -> Result<Arc<JobSpec>, Rejected> {
+        self.state.check_not_framework(&spec.id())?;
+        self.admit_spec(spec, origin)
+    }
+
+    /// The same, also for the task of a framework.
+    pub(crate) fn admit_spec(&self, spec: &Arc<JobSpec>, origin: SpecOrigin) -> Result<Arc<JobSpec>, Rejected> {
         self.work.add(work::of(spec));
         let limits = self.state.projects.get(&spec.project).map(|project| &project.settings.max);
         if limits.is_some_and(|max| max.get(Measure::Jobs).or(max.get(Measure::Volumes)).is_some())
@@ -112,6 +118,7 @@ impl State {
     /// # Errors
     /// Why not.
     pub fn check_job(&self, spec: &Arc<JobSpec>) -> Result<(), Rejected> {
+        self.check_not_framework(&spec.id())?;
         let meter = self.check_meter();
         let spec =
             self.accept(&self.with_defaults(spec, SpecOrigin::New), SpecOrigin::Stored, &meter)?;
@@ -166,7 +173,7 @@ impl State {
     }
 
     /// Refuses a job that adds to the jobs or volumes of its project beyond their maximum.
-    fn check_counts(&self, spec: &JobSpec, settings: &ProjectSettings) -> Result<(), Rejected> {
+    pub(crate) fn check_counts(&self, spec: &JobSpec, settings: &ProjectSettings) -> Result<(), Rejected> {
         let (id, project) = (spec.id(), &spec.project);
         for (measure, max) in settings.max.amounts() {
             let others = || self.counted_specs(project).filter(|other| other.name != spec.name);

@@ -1,5 +1,6 @@
 //! A snapshot of one project: its settings, jobs, variables, secrets and policies. Restoring it changes
-//! nothing of other projects, and stops no replica that stays the same.
+//! nothing of other projects, and stops no replica that stays the same. Mesos frameworks are neither
+//! saved nor changed, since they keep their own state.
 
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ impl State {
             ..Self::default()
         };
         part.put_project((**project).clone());
-        for (id, job) in self.jobs_of(name).filter(|(_, job)| !job.purged) {
+        let jobs = self.jobs_of(name).filter(|(id, _)| self.frameworks.of_job(id).is_none());
+        for (id, job) in jobs.filter(|(_, job)| !job.purged) {
             part.put_job(id.clone(), Arc::new(Job { deployments: Vec::new(), ..(**job).clone() }));
             if !self.is_format_2() {
                 part.runs.save_job(id, &self.runs);
@@ -103,6 +105,7 @@ impl ApplyContext<'_> {
         self.restore_variables(&Layer::Project(name.clone()), &part.variables);
         for (id, job) in self.jobs_now(name) {
             match part.jobs.get(&id) {
+                None if self.state.frameworks.of_job(&id).is_some() => {}
                 None => drop(self.stop_job(&id, true)?),
                 Some(saved) if !saved.active() && job.active() => drop(self.stop_job(&id, false)?),
                 Some(_) => {}
@@ -117,6 +120,7 @@ impl ApplyContext<'_> {
         let settings = ProjectSettings { max: Default::default(), ..bounds.settings.clone() };
         self.state.put_project(Project { settings, ..bounds.clone() });
         for (id, job) in &part.jobs {
+            self.state.check_not_framework(id)?;
             self.claim_restored(id, job);
             let was_gone = !self.state.jobs.contains_key(id);
             self.state.runs.restore_job(id, &part.runs, was_gone);

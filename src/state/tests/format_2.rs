@@ -104,7 +104,9 @@ pub(super) fn later_commands() -> Vec<Command> {
         ])
         .into(),
         super::networks::changes(1, 1).remove(0),
+        super::mesos_masters::publish("/mesos", 1),
         super::topics::maintain(),
+        super::frameworks::subscribe(None),
         super::autoscale::submit("web"),
         super::autoscale::decide("web", 1, 1, 2),
         super::checks::changes(1, 1)[0].clone(),

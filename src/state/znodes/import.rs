@@ -712,7 +712,8 @@ impl ApplyContext<'_> {
     /// Refuses if clients are using the tree, or have changed it.
     pub(super) fn zk_check_unused(&self) -> Result<(), Rejected> {
         let tree = &self.state.zk;
-        if tree.node_count() > ZnodeTree::default().node_count() || tree.session_count() > 0 {
+        let own = ZnodeTree::default().node_count() + self.state.master_znode_count();
+        if tree.node_count() > own || tree.session_count() > 0 {
             let message = format!(
                 "the tree that clients see here is not empty ({} nodes, {} sessions); remove it \
                  first (orch zk rm -r), or use orch zk import with --existing (only replace brings \
