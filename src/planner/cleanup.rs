@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Pass;
 use crate::limits::{
     ENDED_ALLOCATION_KEPT_MS, ENDED_ALLOCATIONS_KEPT_PER_JOB, ENDED_ALLOCATIONS_KEPT_PER_REPLICA,
-    GONE_KEPT_MS, IDEMPOTENCY_KEPT_MS, RESTORE_TIMEOUT_MS, STOPS_PER_COMMAND_MAX,
+    FRAMEWORK_ENDED_TASKS_KEPT, GONE_KEPT_MS, IDEMPOTENCY_KEPT_MS, RESTORE_TIMEOUT_MS, STOPS_PER_COMMAND_MAX,
 };
 use crate::model::allocation::AllocStatus;
 use crate::model::job::JobKind;
@@ -29,12 +29,15 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     if job.active() && pass.state.ended_count(id) == 0 {
         return;
     }
+    if pass.state.active_framework(id).is_some() {
+        return expire_tasks(pass, id);
+    }
     let mut allocs = Vec::new();
     let mut newest: BTreeMap<u32, Vec<AllocId>> = BTreeMap::new();
     let mut turned_down = BTreeMap::new();
     let mut live = 0_u32;
     let mut changed_at = job.changed_at;
-    let is_batch = matches!(job.spec().kind, JobKind::Batch { .. });
+    let is_batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework);
     let has_places = !is_batch && job.spec().kind != JobKind::System;
     for alloc in pass.state.allocs_of(id) {
         changed_at = changed_at.max(alloc.changed_at);
@@ -94,6 +97,25 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         });
     }
     pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
+}
+
+/// Expires the oldest acknowledged tasks of a framework, many at a time, since that walks them all.
+fn expire_tasks(pass: &mut Pass<'_>, id: &JobId) {
+    let (state, frameworks) = (pass.state, pass.state.frameworks());
+    let all = state.live_count(id) + state.ended_count(id);
+    let surplus = all.saturating_sub(frameworks.open_tasks(id) + FRAMEWORK_ENDED_TASKS_KEPT);
+    if surplus < FRAMEWORK_ENDED_TASKS_KEPT {
+        return;
+    }
+    let closed = state.allocs_of(id).filter(|alloc| alloc.ended() && !frameworks.is_open(alloc));
+    let mut closed: Vec<_> = closed.map(|alloc| (alloc.changed_at, alloc.id)).collect();
+    closed.sort_unstable();
+    closed.truncate(surplus);
+    let replies_before = pass.inputs.now - Millis(IDEMPOTENCY_KEPT_MS);
+    for chunk in closed.chunks(STOPS_PER_COMMAND_MAX) {
+        let (allocs, jobs) = (chunk.iter().map(|(_, id)| *id).collect(), Vec::new());
+        pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
+    }
 }
 
 fn is_expired(since: Timestamp, kept_ms: u64, now: Timestamp) -> bool {

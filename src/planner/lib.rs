@@ -19,6 +19,7 @@ mod deployments;
 mod drain;
 mod incremental;
 mod liveness;
+pub mod offers;
 mod pass;
 pub mod pools;
 mod slots;
@@ -96,6 +97,8 @@ pub struct Plan {
     pub commands: Vec<Command>,
     /// Jobs with unplaced replicas: plan again when nodes change.
     pub unplaced: BTreeMap<JobId, Unplaced>,
+    /// The nodes on which capacity is being freed, or is reserved, for those.
+    pub reserved_nodes: BTreeSet<NodeName>,
     /// Replacements whose images have to be fetched or kept, for all jobs that were planned.
     pub replacements: BTreeMap<(JobId, u32), Replacement>,
     /// When to plan again at the latest, for deadlines and delays.
@@ -112,6 +115,13 @@ impl Plan {
     /// Requests another pass at `at`.
     fn schedule_replan(&mut self, at: Timestamp) {
         self.replan_at = Some(self.replan_at.map_or(at, |known| known.min(at)));
+    }
+
+    /// Records the node that an unplaced replica waits for, if any.
+    fn reserve_node_of(&mut self, refusals: &NodeRefusals) {
+        if let Some(NodeRefusal::BeingFreed { node } | NodeRefusal::ReservedForJob { node }) = refusals.most_frequent() {
+            self.reserved_nodes.insert(node.clone());
+        }
     }
 
     /// Counts a replica that no node can take.

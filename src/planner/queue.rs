@@ -211,13 +211,12 @@ impl<'s> PlacementRound<'_, 's> {
             .filter(|_| pending.is_none())
             .and_then(|at| self.fleet.reserve_node(request, at, &mut ReservedNodes::new()));
         let kept = kept.map(|node| NodeRefusals::only(NodeRefusal::ReservedForJob { node }));
+        let expected = pending.as_ref().map(PendingCapacity::refusals).or(kept);
+        expected.iter().for_each(|refusals| self.plan.reserve_node_of(refusals));
         let known = self.plan.add_unplaced(request.id, NodeRefusals::default());
         // A replica for which capacity is being freed must not lose it to another.
         if pending.is_some() || !known.is_capacity_pending() {
-            known.refusals = pending
-                .as_ref()
-                .map(PendingCapacity::refusals)
-                .or(kept)
+            known.refusals = expected
                 .unwrap_or_else(|| self.fleet.refusals(request));
         }
         match pending {
@@ -239,6 +238,7 @@ impl<'s> PlacementRound<'_, 's> {
                 rows.into_iter().for_each(|row| self.placements.push(row));
             }
             Err(refusal) => {
+                self.plan.reserve_node_of(&refusal.refusals);
                 self.plan.add_unplaced(id, refusal.refusals).count = gang.len() as u32;
                 self.victims.entry(id).or_default().extend(refusal.victims);
             }

@@ -31,6 +31,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
         JobKind::Service { .. } => service::plan(pass, id, job),
         JobKind::Batch { .. } => batch::plan(pass, id, job),
         JobKind::Workflow => runs::plan(pass, id, job),
+        JobKind::Framework => {}
     }
 }
 

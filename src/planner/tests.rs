@@ -28,6 +28,7 @@ mod deployments;
 mod fleet_view;
 mod images;
 mod incremental;
+mod offers;
 mod placement;
 mod pools;
 mod property;

@@ -16,6 +16,7 @@ use crate::consensus::controller::Supervisor;
 use crate::consensus::{Consensus, Leadership};
 use crate::leader::log::LeaderLog;
 use crate::leader::majority::{MajorityCheck, majority_timeout};
+use crate::leader::offers::OfferExchange;
 use crate::leader::planners::PlanningLoop;
 use crate::leader::rebalance::Rebalancer;
 use crate::limits::{
@@ -56,6 +57,7 @@ pub(super) struct Inner {
     pub(super) sessions: Arc<Semaphore>,
     supervisor: Supervisor,
     topics: Broker,
+    offers: OfferExchange,
     pub(super) stop: CancellationToken,
 }
 
@@ -90,7 +92,9 @@ pub fn start(
     );
     let (reports, reported) = mpsc::channel(HUB_QUEUE_MAX);
     supervisor.spawn(HubController { hub: owner, events, reported });
+    let offers = OfferExchange::default();
     supervisor.spawn(PlanningLoop {
+        offers: offers.clone(),
         consensus: consensus.clone(),
         config,
         metrics: metrics.clone(),
@@ -118,6 +122,7 @@ pub fn start(
         fetched,
         sessions,
         supervisor,
+        offers,
         stop,
     });
     let service = AgentsServer::new(AgentService { inner: inner.clone() })
@@ -130,6 +135,11 @@ impl ServerHandle {
     /// Runs further controllers, until this module stops.
     pub fn supervisor(&self) -> &Supervisor {
         &self.inner.supervisor
+    }
+
+    /// Connects offers to Mesos frameworks with the planning loop.
+    pub fn offers(&self) -> &OfferExchange {
+        &self.inner.offers
     }
 
     /// Publishes and consumes messages.

@@ -53,6 +53,7 @@ pub use self::autoscale::Autoscaler;
 pub use self::checks::CheckController;
 pub use self::endpoints::service::EndpointService;
 pub use self::handle::{Config, ServerHandle, start};
+pub use self::leader::offers::OfferExchange;
 pub use self::measurements::MetricsStore;
 pub use self::proxy::access_log::AccessLogStreams;
 pub use self::proxy::service::{ProxyReports, ProxyService};

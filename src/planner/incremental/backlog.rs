@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::shape::{self, ShapeKey};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::resources::Resources;
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
 
 /// A pass takes no further job once it has this many replicas to place.
@@ -17,6 +17,8 @@ const JOB_COST: usize = 8;
 const WINDOW: usize = 4;
 /// With more changed nodes, all shapes are unblocked without a check. Internal.
 const CHECKED_NODES_MAX: usize = 32;
+/// The time that a Mesos framework gets to take freed capacity before a job with a larger share.
+const YIELD_DELAY: Millis = Millis::from_secs(1);
 
 #[derive(Default)]
 struct Shape {
@@ -47,6 +49,10 @@ pub(super) struct Backlog {
     with_companions: BTreeSet<ShapeKey>,
     /// Added to the size of the next pass.
     extra_replicas: usize,
+    /// The shapes that were refused in their last pass, and have not yielded.
+    refused: BTreeSet<ShapeKey>,
+    /// The shapes that yield to a framework, and until when.
+    yielding: BTreeMap<ShapeKey, Timestamp>,
 }
 
 impl Backlog {
@@ -101,8 +107,35 @@ impl Backlog {
     pub(super) fn block(&mut self, id: &JobId) -> BTreeSet<JobId> {
         let Some((key, _)) = self.jobs.get(id) else { return BTreeSet::new() };
         self.active.remove(key);
+        self.refused.insert(key.clone());
         let shape = self.shapes.get_mut(key);
         shape.map(|shape| std::mem::take(&mut shape.unplanned)).unwrap_or_default()
+    }
+
+    /// Delays the next attempt of each refused shape whose first job `yields`.
+    pub(super) fn delay_refused(&mut self, now: Timestamp, mut yields: impl FnMut(&JobId) -> bool) {
+        for key in self.active.keys().filter(|key| self.refused.remove(key)) {
+            let first = self.shapes.get(key).and_then(|shape| shape.jobs.first());
+            if first.is_some_and(|(_, id)| yields(id)) {
+                self.yielding.entry(key.clone()).or_insert(now + YIELD_DELAY);
+            }
+        }
+        if self.refused.len() > self.shapes.len() {
+            self.refused.retain(|key| self.shapes.contains_key(key));
+        }
+        self.yielding.retain(|key, until| {
+            if *until > now {
+                self.active.remove(key);
+            } else if self.shapes.contains_key(key) {
+                self.active.entry(key.clone()).or_insert(WINDOW);
+            }
+            *until > now
+        });
+    }
+
+    /// The end of the next such delay.
+    pub(super) fn next_timer(&self) -> Option<Timestamp> {
+        self.yielding.values().min().copied()
     }
 
     pub(super) fn unblock_all(&mut self) {

@@ -6,11 +6,11 @@ use super::backlog::{Backlog, Selection};
 use super::dirty_set::{AT_ONCE, DirtySet, REPLAN_DELAY_MIN, advance, timer_delay};
 use super::order;
 use super::shape::{demand, has_companions};
-use crate::model::job::JobKind;
-use crate::model::name::JobId;
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::{Millis, Timestamp};
 use crate::pass::{is_idle, plan_with};
-use crate::scheduler::NodeRefusal;
+use crate::scheduler::{NodeRefusal, share};
 use crate::state::{Command, State};
 use crate::{FleetView, Plan, PlanInputs, PlanScope, Unplaced};
 
@@ -40,6 +40,8 @@ pub struct Planner {
     unblocked_at: u64,
     system_jobs: BTreeSet<JobId>,
     scope: PlanScope,
+    reserved_nodes: BTreeSet<NodeName>,
+    framework_projects: BTreeSet<ProjectName>,
 }
 
 fn is_being_freed(unplaced: &Unplaced) -> bool {
@@ -59,7 +61,8 @@ impl Planner {
             || !self.queue.is_empty()
             || self.backlog.is_active()
             || (self.dirty.freed && !self.expecting.is_empty());
-        if has_work { AT_ONCE } else { self.dirty.next_timer() }
+        let timers = self.dirty.next_timer().into_iter().chain(self.backlog.next_timer());
+        if has_work { AT_ONCE } else { timers.min() }
     }
 
     /// Whether a pass is due.
@@ -89,6 +92,16 @@ impl Planner {
         }
         self.dirty.jobs.extend(self.scope.jobs.iter().cloned());
         self.backlog.unblock_all();
+    }
+
+    /// The nodes whose free capacity is collected for a job, and must not go to Mesos frameworks.
+    pub fn reserved_nodes(&self) -> &BTreeSet<NodeName> {
+        &self.reserved_nodes
+    }
+
+    /// Sets the projects whose Mesos frameworks wait for capacity.
+    pub fn set_framework_projects(&mut self, projects: BTreeSet<ProjectName>) {
+        self.framework_projects = projects;
     }
 
     /// The jobs of the last pass.
@@ -145,6 +158,7 @@ impl Planner {
         }
         if !self.scope.jobs.is_empty() {
             self.backlog.resize_pass(is_stalled);
+            self.reserved_nodes.clone_from(&plan.reserved_nodes);
         }
         if placed.iter().any(|(id, last)| *last > end && !overtaking.contains(id)) {
             order::truncate(&mut plan.commands, end, &overtaking);
@@ -202,6 +216,7 @@ impl Planner {
     /// The jobs of the next pass, and those of them that may overtake the backlog.
     fn select(&mut self, state: &State, now: Timestamp) -> (Selection, BTreeSet<JobId>) {
         let mut small = self.admit(state, now);
+        self.yield_to_frameworks(state, now);
         let mut selection = self.backlog.select(state, now);
         // They get the capacity of a new node first.
         if !selection.jobs.is_empty() && std::mem::take(&mut self.dirty.nodes_changed) {
@@ -227,6 +242,22 @@ impl Planner {
             selection.jobs.extend(self.expecting.keys().chain(&small).cloned());
         }
         (selection, small)
+    }
+
+    /// Lets frameworks with a smaller share take freed capacity before jobs that wait for it. They
+    /// need a round trip for that, and would otherwise never be first.
+    fn yield_to_frameworks(&mut self, state: &State, now: Timestamp) {
+        let capacity = std::cell::LazyCell::new(|| state.capacity());
+        let share = |project: &ProjectName| share(state, project, *capacity);
+        self.backlog.delay_refused(now, |id| {
+            self.framework_projects.iter().any(|project| share(project) < share(&id.project))
+                && !self.expecting.contains_key(id)
+                && state.job(id).is_some_and(|job| {
+                    let held = state.projects().held(&id.project).resources;
+                    job.spec().priority <= JobSpec::priority_default()
+                        && !state.guarantee(&id.project, *capacity).covers(held, job.spec().reserved())
+                })
+        });
     }
 
     /// Records which jobs of the pass still wait.

@@ -140,8 +140,8 @@ impl Trial {
                 refused: None,
                 prepared: PreparedNodes::default(),
                 now,
-                // Each attempt has a specification of its own, so none is equivalent to another.
-                step: alloc.grant.attempt.is_some().then_some((position as u16, 0)),
+                // An attempt or task has a specification of its own, so none is equivalent to another.
+                step: alloc.own_spec.is_some().then_some((position as u16, 0)),
             };
             if fleet.place_after(&request).is_err() {
                 return Some(alloc.job.clone());

@@ -27,6 +27,7 @@ mod victims;
 mod view;
 
 pub use self::accounts::share;
+pub(crate) use self::accounts::weighted_share;
 pub use self::explain::{PlacementExplanation, certainly_fits, explain, explain_replica};
 pub(super) use self::fleet::Fleet;
 pub(super) use self::preempt::PendingCapacity;

@@ -248,7 +248,7 @@ impl<'s> ReplicaSpread<'s> {
             let replicas = match spec.kind {
                 JobKind::Service { replicas } => replicas,
                 JobKind::Batch { parallelism, .. } => parallelism,
-                JobKind::System | JobKind::Workflow => 1,
+                JobKind::System | JobKind::Workflow | JobKind::Framework => 1,
             };
             sum.plus(spec.reserved().times(replicas))
         });

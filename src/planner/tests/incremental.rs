@@ -9,17 +9,17 @@ use crate::model::placement::AvoidRule;
 use crate::state::runs::RunChange;
 
 /// A cluster with a planner that is kept. Its agents report only when a test says so.
-struct Leader {
-    cluster: Cluster,
-    planner: Planner,
+pub(super) struct Leader {
+    pub(super) cluster: Cluster,
+    pub(super) planner: Planner,
 }
 
 impl Leader {
-    fn new(nodes: u32) -> Self {
+    pub(super) fn new(nodes: u32) -> Self {
         Self { cluster: Cluster::shared(nodes), planner: Planner::default() }
     }
 
-    fn submit(&mut self, spec: JobSpec) {
+    pub(super) fn submit(&mut self, spec: JobSpec) {
         self.cluster.now = self.cluster.now + Millis(1);
         self.cluster.submit(spec);
     }
@@ -44,14 +44,14 @@ impl Leader {
     }
 
     /// Plans until nothing is due, and returns the number of planned jobs.
-    fn settle(&mut self) -> usize {
+    pub(super) fn settle(&mut self) -> usize {
         let passes: Vec<usize> = std::iter::from_fn(|| self.pass()).take(200).collect();
         assert!(passes.len() < 200, "the planner does not converge");
         passes.iter().sum()
     }
 
     /// Reports the end of all allocations that are being stopped.
-    fn confirm_stops(&mut self) {
+    pub(super) fn confirm_stops(&mut self) {
         let state = self.cluster.state.clone();
         for alloc in state.allocs().filter(|alloc| !alloc.ended() && !alloc.is_active()) {
             let reports = vec![AllocReport {
@@ -68,7 +68,7 @@ impl Leader {
         }
     }
 
-    fn stop(&mut self, job: &str) -> usize {
+    pub(super) fn stop(&mut self, job: &str) -> usize {
         self.cluster.apply(Command::StopJob { job: job.parse().unwrap(), purge: false });
         let planned = self.settle();
         self.confirm_stops();

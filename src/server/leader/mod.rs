@@ -4,5 +4,6 @@
 
 pub(crate) mod log;
 pub(crate) mod majority;
+pub(crate) mod offers;
 pub(crate) mod planners;
 pub(crate) mod rebalance;

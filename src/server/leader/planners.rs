@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::offers::OfferExchange;
 use crate::agents::hub::{AgentPeers, HubEvent, ImageFetchResult};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
@@ -43,6 +44,7 @@ pub(crate) struct PlanningLoop {
     pub(crate) peers: watch::Receiver<AgentPeers>,
     pub(crate) hub: mpsc::Sender<HubEvent>,
     pub(crate) fetched: mpsc::Receiver<ImageFetchResult>,
+    pub(crate) offers: OfferExchange,
 }
 
 /// The result of a pass.
@@ -189,6 +191,7 @@ impl PlanningLoop {
             // The view has the times of before, and all its deadlines might seem to have passed.
             return PassOutcome { min_index: view.applied_index + 1, is_complete: true };
         }
+        planner.set_framework_projects(self.offers.waiting_projects.borrow().clone());
         let planned = plan(self.consensus.env().offload, view, inputs, planner).await;
         self.metrics.planner_pass_seconds.observe(now.elapsed().as_secs_f64());
         let Some(plan) = planned else {
@@ -203,6 +206,9 @@ impl PlanningLoop {
             }
         }
         let outcome = self.propose_commands(term, plan.commands, view.applied_index, planner).await;
+        if *self.offers.reserved_nodes.borrow() != *planner.reserved_nodes() {
+            self.offers.reserved_nodes.send_replace(planner.reserved_nodes().clone());
+        }
         if !outcome.is_complete {
             planner.retry();
         }
