@@ -33,7 +33,7 @@ use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::Vault;
 use crate::server::topics::Broker;
-use crate::server::{ArtifactStore, MetricsStore, ProxyReports, Tracer};
+use crate::server::{ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Request};
 
@@ -83,6 +83,8 @@ pub struct ContextParts {
     pub agents: Arc<dyn Agents>,
     /// Publishes and consumes messages.
     pub topics: Broker,
+    /// Connects offers to Mesos frameworks with the planning loop.
+    pub offers: OfferExchange,
     /// The metrics store; none if this server keeps no measurements.
     pub history: Option<MetricsStore>,
     /// The artifacts of steps; none if this server keeps none.
@@ -140,6 +142,7 @@ impl ContextParts {
             agents,
             topics,
             acme: None,
+            offers: OfferExchange::default(),
             history: None,
             files: None,
             proxies: ProxyReports::default(),

@@ -1,0 +1,155 @@
+//! `ACCEPT`: checks tasks against their offers and the subscriber's permissions, and commits them.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use orch_mesos::status::{TaskState, TaskStatus};
+use orch_mesos::task::{self, TaskInfo};
+use serde_json::json;
+
+use super::Scheduler;
+use super::subscriptions::Subscription;
+use crate::api::error::Problem;
+use crate::api::mesos::listener::audit_denial;
+use crate::api::{admission, audit, policies};
+use crate::limits::LAUNCH_TASKS_MAX;
+use crate::model::access::Verb;
+use crate::model::framework::OfferId;
+use crate::model::name::NodeName;
+use crate::model::time::Millis;
+use crate::planner::offers::Capacity;
+use crate::planner::scheduler::refusal_when_empty;
+use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
+use crate::state::{Reply, State};
+
+/// Closes the stream when dropped before the outcome of all tasks is known.
+struct LaunchGuard<'s>(Option<&'s Subscription>);
+
+impl Drop for LaunchGuard<'_> {
+    fn drop(&mut self) {
+        self.0.into_iter().for_each(|own| own.events.close());
+    }
+}
+
+impl Scheduler {
+    pub(super) async fn accept(
+        &self,
+        own: &Subscription,
+        offers: &[String],
+        tasks: Vec<TaskInfo>,
+        refuse: Millis,
+    ) -> Result<(), Problem> {
+        let launching = own.launches.read().await;
+        let parse = |id: &String| id.parse().map_err(|_| format!("offer {id} is unknown; use a newer one"));
+        let ids: Result<Vec<OfferId>, _> = offers.iter().map(parse).collect();
+        let accepted = ids.and_then(|ids| Ok((self.lock().pool.accept(own.framework.epoch, &ids)?, ids)));
+        let ((node, mut left), ids) = match accepted {
+            Ok(accepted) => accepted,
+            Err(why) => {
+                drop(launching);
+                self.decline(own, offers, Millis(0));
+                return self.drop_tasks(own, &tasks, &why).await;
+            }
+        };
+        let mut guard = LaunchGuard(Some(own));
+        let mut launched = Vec::new();
+        for tasks in tasks.chunks(LAUNCH_TASKS_MAX) {
+            let (state, mut valid) = (self.state(), Vec::new());
+            for task in tasks {
+                match check(&state, own, task, &node, &mut left) {
+                    Ok(launch) => valid.push(launch),
+                    Err(why) => self.refuse(own, &task.id, &task.agent, why),
+                }
+            }
+            drop(state);
+            self.launch(own, &valid, &mut launched).await?;
+            audit::describe(json!({ "node": node, "tasks": launched }));
+        }
+        guard.0 = None;
+        let (mut all, now) = (self.lock(), self.context.consensus.log_time());
+        all.pool.release(&ids, (!launched.is_empty()).then_some(left), refuse, now);
+        Ok(())
+    }
+
+    /// Answers the tasks of offers that are not valid.
+    async fn drop_tasks(&self, own: &Subscription, tasks: &[TaskInfo], why: &str) -> Result<(), Problem> {
+        let state = self.state_after_launches(own).await?;
+        // If the call is a retry, its tasks run, and the framework would start them twice.
+        let is_new = |task: &&TaskInfo| state.frameworks().task(&own.framework.job, &task.id).is_none();
+        for task in tasks.iter().filter(is_new) {
+            self.refuse(own, &task.id, &task.agent, LaunchRefusal::Unavailable(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn launch(
+        &self,
+        own: &Subscription,
+        mut rest: &[TaskLaunch],
+        launched: &mut Vec<String>,
+    ) -> Result<(), Problem> {
+        let image = |task: &TaskLaunch| task.spec.tasks.first().map(|task| task.runtime.clone());
+        for same in rest.chunk_by(|one, other| image(one) == image(other)) {
+            policies::scan(&self.context, &same[0].spec).await?;
+        }
+        let mut batch = rest.len();
+        while !rest.is_empty() {
+            let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
+            let tasks = rest.iter().take(batch).cloned().collect();
+            let results = match self.commit(FrameworkChange::Launch { job, epoch, tasks }).await {
+                Ok(Reply::Launched(results)) => results,
+                Ok(_) => return Err(Problem::internal("unexpected reply to a launch")),
+                Err(problem) if problem.status == StatusCode::PAYLOAD_TOO_LARGE && batch > 1 => {
+                    batch /= 2;
+                    continue;
+                }
+                Err(problem) => return Err(problem),
+            };
+            let done = rest.split_off(..results.len()).unwrap_or_default();
+            for (task, result) in done.iter().zip(results) {
+                match result {
+                    Ok(_) => launched.push(task.id.clone()),
+                    Err(why) => self.refuse(own, &task.id, task.node.as_str(), why),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn refuse(&self, own: &Subscription, task: &str, agent: &str, why: LaunchRefusal) {
+        let (state, reason, message) = match why {
+            LaunchRefusal::Invalid(why) => (TaskState::Error, "REASON_TASK_INVALID", why),
+            LaunchRefusal::Unavailable(why) => (TaskState::Dropped, "REASON_INVALID_OFFERS", why),
+        };
+        tracing::debug!(job = %own.framework.job, task, why = message, "task of a framework refused");
+        let now = self.context.consensus.state_time();
+        own.send_update(&TaskStatus::from_master(task, Some(agent), state, reason, message, now));
+    }
+}
+
+/// The checks that apply can't make. Subtracts a valid task from what its offers have `left`.
+fn check(
+    state: &State,
+    own: &Subscription,
+    task: &TaskInfo,
+    name: &NodeName,
+    left: &mut Capacity,
+) -> Result<TaskLaunch, LaunchRefusal> {
+    use LaunchRefusal::{Invalid, Unavailable};
+    if task.agent != name.as_str() {
+        return Err(Invalid(format!("agent_id: {:?} is not that of the offer; use {name}", task.agent)));
+    }
+    let node = state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
+    let mut spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
+    admission::check_jobs(&own.caller, state, Verb::Write, std::slice::from_ref(&spec))
+        .inspect_err(audit_denial)
+        .map_err(|problem| Invalid(problem.detail))?;
+    admission::allow_existing(&own.caller, state, &mut spec);
+    let mut rest = left.clone();
+    rest.take(&spec).map_err(Invalid)?;
+    if let Some(refusal) = refusal_when_empty(state, &spec, node) {
+        return Err(Invalid(format!("node {name} can't run the task: {refusal}")));
+    }
+    *left = rest;
+    Ok(TaskLaunch { id: task.id.clone(), node: name.clone(), spec: Arc::new(spec) })
+}

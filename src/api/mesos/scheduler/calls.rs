@@ -1,0 +1,300 @@
+//! Reads a call, finds its subscription, and carries it out.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse, Response};
+use futures::StreamExt as _;
+use orch_mesos::call::{self, CallKind};
+use orch_mesos::event;
+use orch_mesos::status::{TaskState, TaskStatus};
+use serde_json::{Value, json};
+
+use super::Scheduler;
+use super::stream::EventSender;
+use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
+use super::updates::final_uuid;
+use crate::api::audit::AuditDetails;
+use crate::api::error::Problem;
+use crate::api::extract::{body_within, media_type};
+use crate::api::guard::Caller;
+use crate::api::mesos::discovery::no_leader;
+use crate::api::mesos::listener::{MesosListener, as_subscriber, error_response, require_token};
+use crate::limits::{MESOS_CALL_BYTES_MAX, MESOS_STREAMS_MAX};
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::framework::FrameworkInfo;
+use crate::model::name::ProjectName;
+use crate::model::time::Millis;
+use crate::state::frameworks::FrameworkChange;
+use crate::state::{Command, Reply, State};
+
+const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
+const JSON: &str = "application/json";
+/// Smaller calls are parsed without a change of threads, which would take longer.
+const INLINE_BYTES: usize = 16 << 10;
+
+fn not_subscribed() -> Problem {
+    let detail = "Framework is not subscribed; send SUBSCRIBE, and its Mesos-Stream-Id with each call";
+    Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
+}
+
+fn check_media_types(headers: &HeaderMap) -> Result<(), Problem> {
+    let refuse = |status, header: &str, value: &str| {
+        let detail = format!("{header}: {value} is not supported; use {JSON}");
+        Err(Problem::new(status, "unsupported_media_type", detail))
+    };
+    let sent = media_type(headers).unwrap_or_else(|| "none".to_owned());
+    let wanted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or(JSON);
+    if sent != JSON {
+        refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Content-Type", &sent)
+    } else if ![JSON, "application/*", "*/*"].iter().any(|known| wanted.contains(known)) {
+        refuse(StatusCode::NOT_ACCEPTABLE, "Accept", wanted)
+    } else {
+        Ok(())
+    }
+}
+
+impl Scheduler {
+    /// Responds to a request to the scheduler API.
+    pub(in crate::api::mesos) async fn handle(
+        &self,
+        listener: &MesosListener,
+        caller: Caller,
+        request: Request,
+    ) -> Response {
+        let response = self.try_handle(listener, caller, request).await;
+        self.wake.notify_one();
+        response.unwrap_or_else(error_response)
+    }
+
+    async fn try_handle(
+        &self,
+        listener: &MesosListener,
+        caller: Caller,
+        request: Request,
+    ) -> Result<Response, Problem> {
+        let (parts, body) = request.into_parts();
+        check_media_types(&parts.headers)?;
+        let own = parts.headers.get(STREAM_ID).and_then(|id| self.subscription(id.as_bytes()));
+        // A caller is not authenticated yet, since its secret may be in the body.
+        let max = if own.is_some() { MESOS_CALL_BYTES_MAX } else { 4 * INLINE_BYTES };
+        let body = body_within(body, max).await.map_err(|problem| {
+            if own.is_none() && parts.headers.contains_key(STREAM_ID) { not_subscribed() } else { problem }
+        })?;
+        let call = match body.len() {
+            ..INLINE_BYTES => call::parse(&body),
+            bytes => self.context.work.parse(bytes, move || call::parse(&body)).await?,
+        };
+        let call = call.map_err(Problem::bad_request)?;
+        if let CallKind::Subscribe { info, suppressed, secret } = call.kind {
+            let caller = match secret.filter(|_| !parts.headers.contains_key(STREAM_ID)) {
+                Some(secret) => listener.identify(&caller, &secret).await,
+                None => caller,
+            };
+            let project = authorize(&caller, &info)?;
+            let change = FrameworkChange::Subscribe { id: call.framework_id, project, info };
+            return as_subscriber(&caller, self.subscribe(listener, &caller, change, suppressed)).await;
+        }
+        let own = own.filter(|own| call.framework_id.as_ref() == Some(&own.framework.id));
+        let own = own.ok_or_else(not_subscribed)?;
+        as_subscriber(&own.caller, self.execute(&own, call.kind)).await?;
+        Ok(StatusCode::ACCEPTED.into_response())
+    }
+
+    fn subscription(&self, stream_id: &[u8]) -> Option<Arc<Subscription>> {
+        // In constant time, since it is a secret.
+        let is_same = |known: &[u8]| {
+            known.len() == stream_id.len()
+                && known.iter().zip(stream_id).fold(0, |all, (a, b)| all | (a ^ b)) == 0
+        };
+        let all = self.lock();
+        let own = all.connected.values().find(|own| is_same(own.stream_id.as_bytes()));
+        own.filter(|own| own.events.end().is_none()).cloned()
+    }
+
+    /// Proposes a change, and waits until this server's state has it.
+    pub(super) async fn commit(&self, change: FrameworkChange) -> Result<Reply, Problem> {
+        let committed = self.context.propose(None, change.into()).await?;
+        self.wait_until_applied(committed.index).await;
+        Ok(committed.reply)
+    }
+
+    async fn subscribe(
+        &self,
+        listener: &MesosListener,
+        caller: &Caller,
+        change: FrameworkChange,
+        is_suppressed: bool,
+    ) -> Result<Response, Problem> {
+        let slot = self.context.stream_slot()?;
+        let stream_id = crate::auth::secret::random().map_err(|why| Problem::internal(why.to_string()))?;
+        let _subscribing = self.subscribing.lock().await;
+        let term = self.lock().term.ok_or_else(no_leader)?;
+        let is_replaced = |own: &Subscription| {
+            matches!(&change, FrameworkChange::Subscribe { id: Some(id), .. } if *id == own.framework.id)
+        };
+        if self.lock().connected.values().filter(|own| !is_replaced(own)).count() >= MESOS_STREAMS_MAX {
+            let detail = format!("{MESOS_STREAMS_MAX} frameworks are connected, the limit; stop one");
+            return Err(Problem::unavailable("too_many_streams", detail));
+        }
+        let events = EventSender::default();
+        match self.commit(change).await {
+            Ok(Reply::Subscribed { job, epoch }) => {
+                let (mut all, state) = (self.lock(), self.state());
+                let framework = state.active_framework(&job).filter(|one| one.epoch == epoch);
+                let framework = framework.filter(|_| all.term == Some(term)).ok_or_else(no_leader)?;
+                events.send(event::subscribed(&framework.id, HEARTBEAT_INTERVAL, &listener.master_info()));
+                let own = Subscription {
+                    framework: framework.clone(),
+                    caller: caller.clone(),
+                    stream_id: stream_id.clone(),
+                    events: events.clone(),
+                    is_suppressed: is_suppressed.into(),
+                    is_leaving: false.into(),
+                    launches: Default::default(),
+                };
+                all.add(&state, Arc::new(own));
+            }
+            Ok(_) => return Err(Problem::internal("unexpected reply to a subscription")),
+            // As an event, since clients repeat a request that has failed.
+            Err(problem) if problem.status.is_client_error() => {
+                events.send(event::error(&problem.detail));
+                events.close();
+            }
+            Err(problem) => return Err(problem),
+        }
+        let body = events.receiver(self.wake.clone()).inspect(move |_| {
+            let _held = &slot;
+        });
+        let headers = [(CONTENT_TYPE, JSON), (STREAM_ID, stream_id.as_str())];
+        Ok((headers, Body::from_stream(body)).into_response())
+    }
+
+    async fn execute(&self, own: &Subscription, call: CallKind) -> Result<(), Problem> {
+        let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
+        match call {
+            CallKind::Accept { offers, tasks, refuse } if !tasks.is_empty() => {
+                self.accept(own, &offers, tasks, refuse).await?;
+            }
+            CallKind::Accept { offers, refuse, .. } | CallKind::Decline { offers, refuse } => {
+                self.decline(own, &offers, refuse);
+            }
+            CallKind::Revive => {
+                own.is_suppressed.store(false, Ordering::Relaxed);
+                self.lock().pool.revive(epoch);
+            }
+            CallKind::Suppress => own.is_suppressed.store(true, Ordering::Relaxed),
+            CallKind::Kill { task } => self.kill(own, task).await?,
+            CallKind::Acknowledge { task, uuid } => self.acknowledge(own, &task, &uuid).await?,
+            CallKind::Reconcile { tasks } => self.reconcile(own, &tasks).await?,
+            CallKind::Teardown => {
+                own.is_leaving.store(true, Ordering::Relaxed);
+                self.commit(FrameworkChange::Teardown { job, epoch }).await?;
+                own.events.close();
+            }
+            // Mesos' allocator ignores requests too.
+            CallKind::Request | CallKind::Subscribe { .. } => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn decline(&self, own: &Subscription, offers: &[String], refuse: Millis) {
+        let ids: Vec<_> = offers.iter().filter_map(|id| id.parse().ok()).collect();
+        self.lock().pool.decline(own.framework.epoch, &ids, refuse, self.context.consensus.log_time());
+    }
+
+    async fn kill(&self, own: &Subscription, task: String) -> Result<(), Problem> {
+        let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
+        let is_open = |state: Arc<State>| state.frameworks().task(&job, &task).is_some();
+        if is_open(self.state()) || is_open(self.state_after_launches(own).await?) {
+            match self.commit(FrameworkChange::Kill { job, epoch, task }).await {
+                // Its end was acknowledged meanwhile.
+                Err(problem) if problem.status == StatusCode::NOT_FOUND => Ok(()),
+                other => other.map(drop),
+            }
+        } else {
+            self.reconcile(own, &[task]).await
+        }
+    }
+
+    async fn acknowledge(&self, own: &Subscription, task: &str, uuid: &[u8]) -> Result<(), Problem> {
+        let job = &own.framework.job;
+        let Some(alloc) = self.state().frameworks().task(job, task) else { return Ok(()) };
+        let is_final = final_uuid(alloc) == uuid;
+        if is_final {
+            // Not through `commit`: it is of no interest for the audit log.
+            let command = Command::from(FrameworkChange::Acknowledge { alloc });
+            let committed = self.context.consensus.propose(command.into()).await?;
+            self.wait_until_applied(committed.index).await;
+        }
+        match self.lock().updates.get_mut(job) {
+            Some(updates) if is_final => updates.remove(alloc),
+            Some(updates) => updates.acknowledge_running(alloc, uuid),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// The state in which all earlier launches of a framework are decided.
+    pub(super) async fn state_after_launches(&self, own: &Subscription) -> Result<Arc<State>, Problem> {
+        drop(own.launches.write().await);
+        let state = self.context.newest().await?.state;
+        let epoch = state.active_framework(&own.framework.job).map(|framework| framework.epoch);
+        let is_current = epoch == Some(own.framework.epoch) && own.events.end().is_none();
+        is_current.then_some(state).ok_or_else(not_subscribed)
+    }
+
+    async fn reconcile(&self, own: &Subscription, tasks: &[String]) -> Result<(), Problem> {
+        let (state, job) = (self.state_after_launches(own).await?, &own.framework.job);
+        let all = tasks.is_empty().then(|| state.frameworks().open_allocs(job));
+        let mut known: Vec<_> = all.into_iter().flatten().collect();
+        for task in tasks {
+            match state.frameworks().task(job, task) {
+                Some(alloc) => known.push(alloc),
+                None => own.send_update(&TaskStatus::from_master(
+                    task,
+                    None,
+                    TaskState::Unknown,
+                    "REASON_RECONCILIATION",
+                    "task is unknown: it was never started, or its end was acknowledged".to_owned(),
+                    self.context.consensus.state_time(),
+                )),
+            }
+        }
+        if let Some(updates) = self.lock().updates.get_mut(job) {
+            updates.reconcile(known);
+        }
+        Ok(())
+    }
+}
+
+/// The project of a framework, if the caller may run jobs of any name in it.
+fn authorize(caller: &Caller, info: &FrameworkInfo) -> Result<ProjectName, Problem> {
+    require_token(caller)?;
+    let project = match info.role.as_str() {
+        "*" | "" => ProjectName::default(),
+        role => role.parse().map_err(|why| {
+            Problem::bad_request(format!("role: {role:?} is not a valid name of a project: {why}"))
+        })?,
+    };
+    caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
+    Ok(project)
+}
+
+impl AuditDetails for FrameworkChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Subscribe { id, project, info } => {
+                json!({ "call": "SUBSCRIBE", "framework": info.name, "id": id, "project": project })
+            }
+            Self::Teardown { job, .. } => json!({ "call": "TEARDOWN", "job": job.to_string() }),
+            Self::Launch { job, .. } => json!({ "call": "ACCEPT", "job": job.to_string() }),
+            Self::Kill { job, task, .. } => json!({ "call": "KILL", "job": job.to_string(), "task": task }),
+            Self::Disconnect { .. } | Self::Acknowledge { .. } => Value::Null,
+        }
+    }
+}

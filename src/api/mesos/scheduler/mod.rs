@@ -1,0 +1,49 @@
+//! The scheduler API, on the leader. Start at `calls`, and at `event_loop` for what is sent.
+//!
+//! A call is answered after its change is committed. If the outcome of a launch is unknown, the
+//! stream is closed: the next subscription decides it, since apply refuses earlier epochs.
+
+mod accept;
+mod calls;
+mod event_loop;
+mod stream;
+mod subscriptions;
+mod updates;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use self::subscriptions::Subscriptions;
+use crate::api::context::Context;
+use crate::model::framework::Offer;
+use crate::state::State;
+
+/// The connected frameworks of this server.
+pub(super) struct Scheduler {
+    context: Context,
+    subscriptions: Mutex<Subscriptions>,
+    /// Requests a round of the event loop.
+    wake: Arc<Notify>,
+    /// Held from the proposal of a subscription until it has its stream.
+    subscribing: tokio::sync::Mutex<()>,
+}
+
+impl Scheduler {
+    pub(super) fn new(context: Context) -> Arc<Self> {
+        let (subscriptions, wake, subscribing) = Default::default();
+        Arc::new(Self { context, subscriptions, wake, subscribing })
+    }
+
+    pub(super) fn offers(&self) -> Vec<Offer> {
+        self.lock().pool.offers().cloned().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Subscriptions> {
+        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn state(&self) -> Arc<State> {
+        self.context.consensus.views().borrow().state.clone()
+    }
+}
