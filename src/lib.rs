@@ -22,6 +22,7 @@ pub use orch_state as state;
 // Formats of other systems, also without I/O.
 pub use orch_cron as cron;
 pub use orch_marathon as marathon;
+pub use orch_mesos as mesos;
 
 // Everything that uses clocks, disks and sockets.
 pub use orch_agent as agent;

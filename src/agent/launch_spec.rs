@@ -242,7 +242,7 @@ impl LaunchSpec {
         Some(order)
     }
 
-    /// Sets the Mesos task ID of a task from Marathon, for the start after that many restarts.
+    /// Sets the Mesos task ID, for the start after that many restarts.
     pub(super) fn set_mesos_task_id(&mut self, assignment: &Assignment, restarts: u32) {
         let id = mesos_task_id(&self.key, assignment, restarts);
         if !self.spec.environment.contains_key(MESOS_TASK_ID) {
@@ -328,7 +328,8 @@ fn environment(
     }
     let on_host = order.spec.is_on_host_network();
     let is_compose = order.spec.legacy_environment == Some(LegacyEnvironment::Compose);
-    for (i, port) in order.ports.iter().enumerate().filter(|_| !is_compose) {
+    let sets_ports = !is_compose && !order.spec.is_from_framework();
+    for (i, port) in order.ports.iter().enumerate().filter(|_| sets_ports) {
         let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
         let inside = if on_host { port.host } else { port.inside };
         if i == 0 {
@@ -343,6 +344,9 @@ fn environment(
         // Many programs take HOST as the address to listen on, so only tasks from Marathon get it.
         set("HOST", address.to_owned());
         marathon(order, assignment, &mut set);
+    }
+    if order.spec.is_from_framework() {
+        set(MESOS_TASK_ID, mesos_task_id(&order.key, assignment, 0));
     }
     if !order.gpus.is_empty() {
         let list = order.gpus.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
@@ -405,6 +409,11 @@ pub(super) const MESOS_TASK_ID: &str = "MESOS_TASK_ID";
 
 fn mesos_task_id(key: &TaskKey, assignment: &Assignment, restarts: u32) -> String {
     let spec = &assignment.spec;
+    if let Some(id) = assignment.grant.mesos_task.as_deref()
+        && spec.tasks.iter().any(TaskSpec::is_from_framework)
+    {
+        return id.to_owned();
+    }
     let instance = spec.labels.get(LABEL_ID).map(|id| instance_id(id, assignment.id));
     let id = instance.map(|instance| task_id(&instance, &spec.name, &key.task, restarts));
     id.unwrap_or_else(|| key.to_string())
@@ -415,6 +424,24 @@ mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
     use crate::model::allocation::Grant;
+
+    #[test]
+    fn a_task_of_a_framework_has_its_id_and_no_port_variables() {
+        let mut spec =
+            read("job: web\nimage: a:1\nports: { http: 80 }", Format::Yaml).unwrap().remove(0);
+        spec.tasks[0].legacy_environment = Some(LegacyEnvironment::Mesos);
+        let ports = [("http".parse().unwrap(), 31_000)].into();
+        let grant = Grant { ports, mesos_task: Some("t.1".to_owned()).into(), ..Grant::default() };
+        let (id, spec, owners) = (AllocId(7), spec.into(), Vec::new());
+        let assignment = Assignment { id, version: 1, index: 0, grant, spec, owners };
+        let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
+        let (task, bind) = ("web".parse().unwrap(), Ipv4Addr::LOCALHOST.into());
+        let mut order = LaunchSpec::new(&assignment, &task, &owner, "10.0.0.1", bind).unwrap();
+        order.environment.retain(|name, _| !name.starts_with("ORCH_"));
+        assert_eq!(order.environment, BTreeMap::from([(MESOS_TASK_ID.into(), "t.1".into())]));
+        assert!(order.spec.needs_sandbox());
+        assert_eq!(order.spec.sandbox_path(), "/mnt/mesos/sandbox");
+    }
 
     #[test]
     fn a_task_that_asks_for_it_finds_what_marathon_set() {

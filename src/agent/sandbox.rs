@@ -150,7 +150,7 @@ impl Sandboxes {
         if !is_process {
             let path = order.spec.sandbox_path();
             let names = ["ORCH_SANDBOX", MESOS_SANDBOX_VARIABLE];
-            let is_set = [order.spec.needs_sandbox(), order.spec.is_from_marathon()];
+            let is_set = [order.spec.needs_sandbox(), order.spec.expects_mesos()];
             for (name, _) in names.into_iter().zip(is_set).filter(|(_, is_set)| *is_set) {
                 order.environment.entry(name.to_owned()).or_insert_with(|| path.to_owned());
             }

@@ -1,8 +1,13 @@
 //! Parses JSON into the tree of the other formats.
 
+use serde_json::Value as Json;
+
+use crate::model::job::JobSpec;
+use crate::model::name::ProjectName;
+use crate::model::problem::Problem;
 use crate::reader::Diagnostics;
-use crate::tree::{Node, Position};
-use crate::yaml;
+use crate::tree::{Entry, Node, Position, Value};
+use crate::{job, yaml};
 
 /// A JSON parser checks the syntax. The positions come from parsing it as YAML, which includes
 /// JSON.
@@ -19,4 +24,28 @@ pub(super) fn documents(text: &str, report: &mut Diagnostics) -> Vec<Node> {
         return Vec::new();
     }
     yaml::documents(text, report)
+}
+
+/// Reads one job that a program has built, without a text. The caller limits its size and depth.
+///
+/// # Errors
+/// All problems, without lines.
+pub fn read_value(value: Json, project: &ProjectName) -> Result<JobSpec, Vec<Problem>> {
+    let mut report = Diagnostics::default();
+    let job = job::read(&node(value), project, &mut report);
+    report.finish().map_or(job.ok_or_else(Vec::new), Err)
+}
+
+fn node(value: Json) -> Node {
+    let at = Position::default();
+    let entry = |(key, value)| Entry { key, at, value: node(value) };
+    let value = match value {
+        Json::Null => Value::Null,
+        Json::Bool(is) => Value::Bool(is),
+        Json::Number(number) => Value::Number(number.to_string()),
+        Json::String(text) => Value::Text(text),
+        Json::Array(items) => Value::List(items.into_iter().map(node).collect()),
+        Json::Object(map) => Value::Map(map.into_iter().map(entry).collect()),
+    };
+    Node::new(at, value)
 }

@@ -58,7 +58,6 @@ mod variables;
 mod volumes;
 mod workflow;
 mod yaml;
-
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +66,7 @@ use std::collections::BTreeMap;
 pub use alert::{RuleCheck, RulePart, read_rules};
 pub use classes::{CLASSES, KeyClass};
 pub use format::Format;
+pub use json::read_value;
 pub use keys::{KNOWN as KNOWN_KEYS, Key};
 pub use loader::FileLoader;
 pub use policy::read_policies;

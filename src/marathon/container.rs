@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::fields::{JsonFields, format_value, truncate};
-use super::finding::FindingCollector;
+use super::finding::{FindingCollector, Weight};
 use super::secrets::AppSecrets;
 use crate::model::fetch::Fetch;
 
@@ -68,6 +68,14 @@ pub(super) fn read(
     container
 }
 
+/// Adds a flag of `docker run` to the keys of a task; labels go to `container_labels`. False if
+/// orch can't express all of it.
+pub fn add_docker_parameter(key: &str, value: &str, task: &mut Map<String, Value>) -> bool {
+    let mut notes = FindingCollector::default();
+    convert_parameter("", key, value, task, &mut notes);
+    notes.findings.iter().all(|finding| finding.weight == Weight::Adapted)
+}
+
 /// Converts a flag of `docker run`.
 fn parameter(mut fields: JsonFields, task: &mut Map<String, Value>, notes: &mut FindingCollector) {
     let path = fields.at("");
@@ -78,11 +86,21 @@ fn parameter(mut fields: JsonFields, task: &mut Map<String, Value>, notes: &mut 
         other => other.map(|value| value.to_string()).unwrap_or_default(),
     };
     fields.finish(notes);
+    convert_parameter(&path, &key, &value, task, notes);
+}
+
+fn convert_parameter(
+    path: &str,
+    key: &str,
+    value: &str,
+    task: &mut Map<String, Value>,
+    notes: &mut FindingCollector,
+) {
     let shown = truncate(&format!("--{key}={value}"));
     let one = |task: &mut Map<String, Value>, name: &str, value: Value| {
         task.entry(name).or_insert(value);
     };
-    match key.as_str() {
+    match key {
         "user" | "u" => one(task, "user", json!(value)),
         "workdir" | "w" => one(task, "working_dir", json!(value)),
         "stop-signal" => one(task, "stop_signal", json!(value)),
@@ -97,37 +115,37 @@ fn parameter(mut fields: JsonFields, task: &mut Map<String, Value>, notes: &mut 
         "shm-size" | "pids-limit" => one(task, &key.replace('-', "_"), json!(value)),
         "cpuset-cpus" => one(task, "cpuset", json!(value)),
         "init" if value != "false" => one(task, "init", json!(true)),
-        "ulimit" => ulimit(&value, task),
+        "ulimit" => ulimit(value, task),
         "device" => {
             push(task, "devices", json!(value));
-            notes.adapted(&path, shown, PRIVILEGED_REASON, PRIVILEGED_REMEDY);
+            notes.adapted(path, shown, PRIVILEGED_REASON, PRIVILEGED_REMEDY);
         }
         "privileged" if value != "false" => {
             one(task, "privileged", json!(true));
-            notes.adapted(&path, shown, PRIVILEGED_REASON, PRIVILEGED_REMEDY);
+            notes.adapted(path, shown, PRIVILEGED_REASON, PRIVILEGED_REMEDY);
         }
         "env" | "e" | "label" | "l" => {
             let name = if key.starts_with('e') { "environment" } else { "container_labels" };
-            let (key, value) = value.split_once('=').unwrap_or((&value, ""));
+            let (key, value) = value.split_once('=').unwrap_or((value, ""));
             let map = task.entry(name).or_insert_with(|| json!({}));
             if let Value::Object(map) = map {
                 map.insert(key.to_owned(), json!(value));
             }
         }
-        "volume" | "v" => volume(&path, &value, task, notes),
+        "volume" | "v" => volume(path, value, task, notes),
         "memory" | "m" | "cpus" | "cpu-shares" => {
             let why = "the app's mem and cpus apply instead";
-            notes.lost(&path, shown, why, "set resources in the job file");
+            notes.lost(path, shown, why, "set resources in the job file");
         }
         "volume-driver" | "volumes-from" | "pid" | "ipc" | "userns" | "uts" | "runtime"
         | "security-opt" | "gpus" | "cgroup-parent" => {
             let why = "orch does not support this option of docker run";
             let remedy = "check whether it runs without; a process has full access to the host";
-            notes.essential(&path, shown, why, remedy);
+            notes.essential(path, shown, why, remedy);
         }
         _ => {
             let why = "orch does not support this option of docker run";
-            notes.lost(&path, shown, why, "set it in the image or in the engine's configuration");
+            notes.lost(path, shown, why, "set it in the image or in the engine's configuration");
         }
     }
 }
@@ -228,9 +246,8 @@ pub(super) fn fetch(
             (truth("extract", true), truth("executable", false), truth("cache", false));
         let to = fields.text("destPath", notes).filter(|path| !path.is_empty());
         fields.finish(notes);
-        let uri = uri.trim().replace("file://localhost/", "file:///");
-        let url = if uri.starts_with('/') { format!("file://{uri}") } else { uri };
-        let mut file = Fetch { url, executable, to, ..Fetch::default() };
+        let file =
+            Fetch { url: fetch_url(&uri), extract, executable, to, cache, ..Fetch::default() };
         if !["http://", "https://", "file:///"].iter().any(|scheme| file.url.starts_with(scheme)) {
             let why = "orch fetches by http and https, and from absolute paths of the node";
             notes.essential(
@@ -242,21 +259,33 @@ pub(super) fn fetch(
             continue;
         }
         paths.extend(file.local_path().map(str::to_owned));
-        file.cache = cache && file.local_path().is_none();
-        let is_extracted =
-            extract && !executable && ARCHIVES.iter().any(|end| file.path().ends_with(end));
-        // Mesos extracted into the sandbox itself, and left the archive there unless it was cached.
-        if !is_extracted || !cache {
-            entries.push(json!(file));
-        }
-        if is_extracted {
-            entries.push(json!(Fetch { extract, to: None, ..file }));
-        }
+        add_fetch_entries(file, &mut entries);
     }
     if !entries.is_empty() {
         task.insert("fetch".into(), Value::Array(entries));
     }
     paths
+}
+
+/// The URL for a URI of Mesos' fetcher, which may be a path.
+pub fn fetch_url(uri: &str) -> String {
+    let uri = uri.trim().replace("file://localhost/", "file:///");
+    if uri.starts_with('/') { format!("file://{uri}") } else { uri }
+}
+
+/// Adds the entries of `fetch` that do what Mesos' fetcher did with these settings.
+pub fn add_fetch_entries(file: Fetch, entries: &mut Vec<Value>) {
+    let Fetch { extract, executable, cache, .. } = file;
+    let file = Fetch { extract: false, cache: cache && file.local_path().is_none(), ..file };
+    let is_extracted =
+        extract && !executable && ARCHIVES.iter().any(|end| file.path().ends_with(end));
+    // Mesos extracted into the sandbox itself, and left the archive there unless it was cached.
+    if !is_extracted || !cache {
+        entries.push(json!(file));
+    }
+    if is_extracted {
+        entries.push(json!(Fetch { extract, to: None, ..file }));
+    }
 }
 
 /// Whether the task refers to its Mesos directory, or has files there.

@@ -43,6 +43,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
+pub use container::{add_docker_parameter, add_fetch_entries, fetch_url};
 pub use finding::{Finding, FindingCause, FindingCollector, JsonType, Weight};
 pub use group::{Definition, DefinitionKind, Definitions, definitions};
 pub use names::job_name;

@@ -12,7 +12,7 @@ const MOD_LINES_MAX: usize = 150;
 
 /// In these packages none of these words stands in code.
 const ABSENCES: &[(&[&str], &[&str], &str)] = &[(
-    &["model", "jobfile", "jute", "msgpack", "state", "planner"],
+    &["model", "jobfile", "jute", "mesos", "msgpack", "state", "planner"],
     &[
         "tokio",
         "std::fs",
@@ -46,6 +46,7 @@ const APART: &[(&str, &[&str], &str)] = &[
         "the command line is a client of the API; main passes it everything else",
     ),
     ("consensus", &["planner"], "consensus carries commands and makes none"),
+    ("mesos", &["state"], "calls and events are translated without the cluster's state"),
     ("server", &["agent"], "servers and agents meet on the wire alone"),
     ("api", &["agent"], "servers and agents meet on the wire alone"),
 ];

@@ -166,6 +166,18 @@ fn netlink_replies() {
 }
 
 #[test]
+fn calls_of_frameworks() {
+    let subscribe = r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"roles":["a"]}}}"#;
+    let accept = r#"{"type":"ACCEPT","framework_id":{"value":"f1"},"accept":{"operations":[{
+"type":"LAUNCH","launch":{"task_infos":[{"task_id":{"value":"t1"},"resources":[
+{"name":"mem","scalar":{"value":64}},{"name":"ports","ranges":{"range":[{"begin":80,"end":"81"}]}}],
+"command":{"value":"a","uris":[{"value":"/srv/a.tgz"}]},"health_check":{"tcp":{"port":80}},
+"container":{"volumes":[{"host_path":"/srv","container_path":"a"}],"docker":{"image":"a:1",
+"network":"BRIDGE","parameters":[{"key":"env","value":"A=1"}]}}}]}}]}}"#;
+    feed(&[subscribe, accept].map(Vec::from), readers::mesos::feed);
+}
+
+#[test]
 fn outputs_of_steps() {
     let inputs = ["a=1\n\nb = x=y<<z\r\n", "notes<<END\none\n\ntwo=2\nEND\nc<<=\n=\n"];
     feed(&inputs.map(Vec::from), readers::step_outputs::feed);

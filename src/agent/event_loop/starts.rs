@@ -37,7 +37,7 @@ impl EventLoop {
             owner.and_then(|owner| LaunchSpec::new(assignment, &key.task, &owner, address, bind));
         if let Some(order) = &mut order {
             order.resolver = service_dns::resolver(self.dns.as_ref(), order);
-            if order.spec.is_from_marathon() {
+            if order.spec.expects_mesos() {
                 let alloc = self.converge.allocs().get(&key.alloc);
                 let task = alloc.and_then(|alloc| alloc.tasks.get(&key.task));
                 order.set_mesos_task_id(assignment, task.map_or(0, |task| task.restarts()));
@@ -57,7 +57,7 @@ impl EventLoop {
         let is_prefetched = fetched.is_some_and(|at| at.elapsed() < PREFETCH_TTL);
         let has_directories = |order: &LaunchSpec| {
             let spec = &order.spec;
-            spec.needs_sandbox() || spec.is_from_marathon() || !spec.options.scratch.is_empty()
+            spec.needs_sandbox() || spec.expects_mesos() || !spec.options.scratch.is_empty()
         };
         let sandboxes =
             self.sandboxes.clone().filter(|_| order.as_ref().is_some_and(has_directories));

@@ -130,9 +130,7 @@ impl ProcessRuntime {
         environment.insert("ORCH_SANDBOX".to_owned(), sandbox.clone());
         environment.extend(order.environment.clone());
         // A job can't know the absolute path, and says `.` for it.
-        if environment
-            .get(MESOS_SANDBOX_VARIABLE)
-            .map_or(spec.is_from_marathon(), |path| path == ".")
+        if environment.get(MESOS_SANDBOX_VARIABLE).map_or(spec.expects_mesos(), |path| path == ".")
         {
             environment.insert(MESOS_SANDBOX_VARIABLE.to_owned(), sandbox);
         }

@@ -14,6 +14,7 @@ pub mod job_file;
 pub mod log_entry;
 pub mod marathon;
 pub mod measurements;
+pub mod mesos;
 pub mod message;
 pub mod nats;
 pub mod netlink;

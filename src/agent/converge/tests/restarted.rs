@@ -43,6 +43,24 @@ fn what_must_not_run_twice_is_begun_anew_only_at_the_leaders_word() {
 }
 
 #[test]
+fn a_run_without_restarts_that_ended_with_its_host_is_not_repeated() {
+    let mut order = once();
+    Arc::make_mut(&mut order.spec).restart.attempts = 0;
+    for is_removed in [false, true] {
+        let mut bench = synced();
+        bench.order(vec![order.clone()], Vec::new());
+        bench.settle();
+        bench.world.tasks.get_mut(&key(1, "web")).unwrap().1 = Some(exit(137));
+        bench.world.tasks.retain(|_, _| !is_removed);
+        bench.restart();
+        bench.list();
+        bench.sync(vec![order.clone()]);
+        bench.pass(60_000);
+        assert_eq!((bench.report(1).status, bench.world.started), (AllocStatus::Failed, 1));
+    }
+}
+
+#[test]
 fn a_run_counts_though_its_start_was_not_reported() {
     let mut bench = synced();
     // The agent ends while the start is on its way.

@@ -1,0 +1,23 @@
+//! The JSON of Mesos' v1 scheduler API: parses calls, translates tasks, and writes events.
+//!
+//! Pure; never reads the cluster's state. Unknown fields are ignored, as in Mesos. Known ones that
+//! ask for something that orch can't do are refused by name. Start at [`call::parse`].
+
+use orch_jobfile as jobfile;
+use orch_marathon as marathon;
+use orch_model::{self as model, limits};
+use orch_view as view;
+
+pub mod call;
+pub mod event;
+pub mod status;
+pub mod task;
+mod container;
+mod message;
+mod resources;
+
+#[cfg(test)]
+mod tests;
+
+/// The release of Mesos whose API is served.
+pub const VERSION: &str = "1.11.0";

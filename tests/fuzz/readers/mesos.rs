@@ -1,0 +1,38 @@
+//! Calls of Mesos' scheduler API.
+
+use orch::mesos::call::{CallKind, parse};
+use orch::mesos::event;
+use orch::mesos::task::translate;
+use orch::model::framework::{Framework, FrameworkInfo};
+use orch::model::job::JobKind;
+use orch::model::name::{JobId, ProjectName};
+use orch::model::node::{Node, NodeSpec};
+use orch::model::time::Timestamp;
+
+/// A call: each of its tasks is one run with fixed ports, or has an error that can be sent.
+pub fn feed(data: &[u8]) {
+    let Ok(CallKind::Accept { tasks, .. }) = parse(data).map(|call| call.kind) else { return };
+    let framework = Framework {
+        id: "f1".into(),
+        job: JobId { project: ProjectName::default(), name: "etl".parse().expect("a valid name") },
+        info: FrameworkInfo::default(),
+        epoch: 1,
+        next_index: 0,
+        registered_at: Timestamp(1),
+        subscribed_at: Timestamp(1),
+        disconnected: None,
+    };
+    let mut node = Node::example("n1");
+    node.version = "0.3.0".into();
+    node.attributes.insert(NodeSpec::OPTIONS.into(), "true".into());
+    for task in tasks {
+        match translate(&task, &framework, &node) {
+            Ok(spec) => {
+                assert_eq!((spec.kind, spec.tasks.len()), (JobKind::once(None), 1));
+                assert!(spec.ports().all(|port| port.host.is_some()));
+                assert_eq!(spec.secrets().count(), 0);
+            }
+            Err(error) => assert!(!error.is_empty() && event::error(&error).is_ascii()),
+        }
+    }
+}
