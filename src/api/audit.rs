@@ -117,6 +117,10 @@ struct AuditFacts {
     details: BTreeMap<String, Value>,
     /// The user that a login request authenticated.
     who: Option<String>,
+    /// The caller, if the handler has identified it.
+    caller: Option<String>,
+    /// It has proposed a command, or a part of it was denied.
+    has_attempted_change: bool,
     /// The last log entry that it wrote.
     index: Option<u64>,
 }
@@ -136,6 +140,17 @@ pub(super) fn mark_allowed() {
 /// Records the user that the current request logs in.
 pub(super) fn set_login_user(who: String) {
     let _ = PROGRESS.try_with(|progress| progress.lock().who = Some(who));
+}
+
+/// Records the caller of a request whose credential only its handler can check.
+pub(super) fn set_caller(who: &str) {
+    let _ = PROGRESS.try_with(|progress| progress.lock().caller = Some(who.to_owned()));
+}
+
+/// Records that a part of the current request was denied, which its status does not show.
+pub(super) fn record_denial(details: Value) {
+    let _ = PROGRESS.try_with(|progress| progress.lock().has_attempted_change = true);
+    describe(details);
 }
 
 /// Adds the fields of an object to the details of the current request's row, except for those that are
@@ -162,7 +177,7 @@ pub(super) enum JobVersions {
 
 /// Records what the current request is about to change: its client may not wait for the outcome.
 pub(super) fn record_proposal(command: &Command) -> JobVersions {
-    if PROGRESS.try_with(|_| ()).is_err() {
+    if PROGRESS.try_with(|progress| progress.lock().has_attempted_change = true).is_err() {
         return JobVersions::Known(Vec::new());
     }
     describe(details::of(command));
@@ -231,12 +246,15 @@ pub(super) async fn record(
     let caller = request.extensions().get::<Caller>();
     let who = caller.map_or(ANONYMOUS_TOKEN, Caller::name).to_owned();
     let from = caller.map(|caller| caller.from.ip().to_canonical());
-    context.metrics.count_caller(&who, route);
+    let is_framework_call = route.ends_with(super::mesos::SCHEDULER_PATH);
+    if !is_framework_call {
+        context.metrics.count_caller(&who, route);
+    }
     // Questions can be too long for a URL.
     let reads =
         [Method::GET, Method::HEAD].contains(request.method()) || route.starts_with("/prometheus/");
     let is_login = request.method() == Method::POST && route.starts_with("/v1/login");
-    let is_traffic = !reads && requirements().is_traffic(route);
+    let is_traffic = is_framework_call || (!reads && requirements().is_traffic(route));
     let mut asked = PendingAudit {
         log: Some(log),
         who,
@@ -244,13 +262,18 @@ pub(super) async fn record(
         method: request.method().clone(),
         uri: request.uri().clone(),
         progress: AuditProgress::default(),
+        is_framework_call,
         // Anybody can send these two, and could fill the log with them.
         is_recorded: !is_traffic && (!(reads || is_login) || requirements().is_audited(route)),
     };
     let response = PROGRESS.scope(asked.progress.clone(), next.run(request)).await;
+    if is_framework_call {
+        let facts = asked.progress.lock();
+        context.metrics.count_caller(facts.caller.as_ref().unwrap_or(&asked.who), route);
+    }
     let has_logged_in = asked.progress.lock().who.is_some();
     if let Some(log) = asked.log.take()
-        && (asked.is_recorded || has_logged_in || is_refusal(&response))
+        && (asked.needs_row() || has_logged_in || is_refusal(&response))
     {
         log.record(asked.row(log.request(), Some(&response))).await;
     }
@@ -272,15 +295,21 @@ struct PendingAudit {
     uri: Uri,
     progress: AuditProgress,
     is_recorded: bool,
+    /// Frameworks send thousands of calls a second, most of which change nothing.
+    is_framework_call: bool,
 }
 
 impl PendingAudit {
+    fn needs_row(&self) -> bool {
+        self.is_recorded || (self.is_framework_call && self.progress.lock().has_attempted_change)
+    }
+
     fn row(&self, row: AuditRow, response: Option<&Response>) -> AuditRow {
-        let AuditFacts { jobs, details, index, who, .. } =
+        let AuditFacts { jobs, details, index, who, caller, .. } =
             std::mem::take(&mut *self.progress.lock());
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut row = AuditRow {
-            who: who.or_else(|| Some(self.who.clone())),
+            who: who.or(caller).or_else(|| Some(self.who.clone())),
             from: self.from.map(|from| from.to_string()),
             what: format!("{} {path}{}", self.method, redacted_query(&self.uri)),
             jobs,
@@ -306,7 +335,7 @@ impl PendingAudit {
 impl Drop for PendingAudit {
     fn drop(&mut self) {
         if let Some(log) = self.log.take()
-            && self.is_recorded
+            && self.needs_row()
             && self.progress.lock().allowed
         {
             log.enqueue(self.row(log.request(), None));

@@ -73,12 +73,12 @@ pub enum SettingsError {
     /// TLS is enabled without a certificate or key.
     #[error("--zk-tls-addr requires --zk-tls-cert and --zk-tls-key (PEM files) with --insecure")]
     ZkTls,
-    /// TLS for Marathon's API at a server without a certificate.
+    /// TLS for Marathon's or Mesos' API at a server without a certificate.
     #[error(
-        "--marathon-tls needs the server's certificate, and there is none with --insecure or in \
+        "--{0} needs the server's certificate, and there is none with --insecure or in \
          orch dev; leave out one of them"
     )]
-    MarathonTls,
+    TlsWithoutCertificate(&'static str),
     /// A receiver for an audit log that is not written.
     #[error("servers with --insecure have no audit log; remove --audit-syslog and --audit-webhook")]
     InsecureAudit,

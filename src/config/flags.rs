@@ -11,6 +11,7 @@ pub use super::error::SettingsError;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
+use super::mesos_flags::MesosFlags;
 use super::nats_flags::NatsFlags;
 use super::network_flags::NetworkFlags;
 use super::proxy_flags::{HostedProxyFlags, timeout};
@@ -23,6 +24,7 @@ use crate::model::certificate::AcmeConfig;
 use crate::model::cluster_network::NetworkRange;
 use crate::model::limits::{SCRAPE_SERIES_MAX, SIMULATED_NODES_MAX};
 use crate::model::marathon;
+use crate::model::mesos::MesosConfig;
 use crate::model::name::{NodeName, ServerName};
 use crate::model::proxy;
 use crate::model::resources::{ByteSize, Resources};
@@ -112,6 +114,9 @@ pub struct ServerFlags {
     /// Marathon's API.
     #[command(flatten)]
     pub marathon: MarathonFlags,
+    /// Mesos' API.
+    #[command(flatten)]
+    pub mesos: MesosFlags,
     /// The NATS endpoint.
     #[command(flatten)]
     pub nats: NatsFlags,
@@ -205,6 +210,9 @@ pub struct DevFlags {
     /// Marathon's API.
     #[command(flatten)]
     pub marathon: MarathonFlags,
+    /// Mesos' API.
+    #[command(flatten)]
+    pub mesos: MesosFlags,
     /// The NATS endpoint.
     #[command(flatten)]
     pub nats: NatsFlags,
@@ -518,6 +526,8 @@ pub struct ServerPart {
     pub zookeeper: Option<zookeeper::config::Config>,
     /// Marathon's API, if enabled.
     pub marathon: Option<marathon::Config>,
+    /// Mesos' API, if enabled.
+    pub mesos: Option<MesosConfig>,
     /// The address of the NATS endpoint, if enabled.
     pub nats_addr: Option<SocketAddr>,
     /// Where traces are sent, if anywhere.
@@ -590,6 +600,7 @@ impl ServerFlags {
             traces: self.traces.config()?,
             nats_addr: self.nats.nats_addr,
             marathon: self.marathon.config(listeners, security.is_some())?,
+            mesos: self.mesos.config(listeners, self.marathon.marathon_addr, security.is_some())?,
             history_size,
             keys: self.security.keys(),
             rates: self.rates.limits(security.is_some()),
@@ -691,6 +702,7 @@ impl DevFlags {
             ("zk-addr", self.zk.zk_addr),
             ("zk-tls-addr", self.zk.zk_tls_addr),
             ("marathon-addr", self.marathon.marathon_addr),
+            ("mesos-addr", self.mesos.mesos_addr),
             ("nats-addr", self.nats.nats_addr),
         ];
         for (flag, addr) in addrs {
@@ -731,6 +743,7 @@ impl DevFlags {
             traces: self.traces.config()?,
             nats_addr: self.nats.nats_addr,
             marathon: self.marathon.config(listeners, false)?,
+            mesos: self.mesos.config(listeners, self.marathon.marathon_addr, false)?,
             history_size,
             security,
             acme: None,

@@ -19,6 +19,7 @@ mod flags;
 mod guard_flags;
 mod log_flags;
 mod marathon_flags;
+mod mesos_flags;
 mod nats_flags;
 mod network_flags;
 mod runner;
@@ -29,7 +30,7 @@ mod trace_flags;
 mod zk_flags;
 
 pub use self::acme_flags::AcmeFlags;
-pub use self::bench_flags::{BenchArgs, BenchVerb, PartArg, WorkloadArg};
+pub use self::bench_flags::{BenchArgs, BenchVerb, MesosBenchArgs, PartArg, WorkloadArg};
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::bench_schedule_flags::{ScheduleBenchArgs, ScheduleCase};
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
@@ -40,6 +41,7 @@ pub use self::flags::{
 pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
 pub use self::log_flags::LogFlags;
 pub use self::marathon_flags::MarathonFlags;
+pub use self::mesos_flags::MesosFlags;
 pub use self::nats_flags::NatsFlags;
 pub use self::network_flags::NetworkFlags;
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};

@@ -45,15 +45,25 @@ impl MarathonFlags {
             return flag.map_or(Ok(None), needs);
         };
         if tls && !is_secure {
-            return Err(SettingsError::MarathonTls);
+            return Err(SettingsError::TlsWithoutCertificate("marathon-tls"));
         }
-        let overlaps = |other: &SocketAddr| {
-            let any = addr.ip().is_unspecified() || other.ip().is_unspecified();
-            addr.port() != 0 && addr.port() == other.port() && (any || addr.ip() == other.ip())
-        };
-        match others.iter().find(|(_, other)| overlaps(other)) {
-            Some((other, _)) => Err(SettingsError::SamePort { flag: "marathon-addr", addr, other }),
-            None => Ok(Some(Config { addr, tls, anonymous, cluster_networks })),
-        }
+        check_port("marathon-addr", addr, others)?;
+        Ok(Some(Config { addr, tls, anonymous, cluster_networks }))
+    }
+}
+
+/// Refuses a listen address that overlaps with that of another flag.
+pub(super) fn check_port(
+    flag: &'static str,
+    addr: SocketAddr,
+    others: impl IntoIterator<Item = (&'static str, SocketAddr)>,
+) -> Result<(), SettingsError> {
+    let overlaps = |other: &SocketAddr| {
+        let any = addr.ip().is_unspecified() || other.ip().is_unspecified();
+        addr.port() != 0 && addr.port() == other.port() && (any || addr.ip() == other.ip())
+    };
+    match others.into_iter().find(|(_, other)| overlaps(other)) {
+        Some((other, _)) => Err(SettingsError::SamePort { flag, addr, other }),
+        None => Ok(()),
     }
 }

@@ -108,7 +108,7 @@ impl Server {
 
     async fn start_with(
         (storage, tuning): (Storage, Tuning),
-        ServerListeners { mut rpc, mut api, marathon, nats }: ServerListeners,
+        ServerListeners { mut rpc, mut api, marathon, mesos, nats }: ServerListeners,
         part: ServerPart,
         hosted: Vec<MemberId>,
         env: Env,
@@ -291,9 +291,11 @@ impl Server {
 
         // The ports for REST.
         let rates = api::ApiRateLimiter::new(part.rates);
+        let offers = handle.offers().clone();
         let mut context =
             api::ContextParts::new(vault, Arc::new(handle), topics.clone(), metrics, clock.clone());
         context.gauges = gauges;
+        context.offers = offers;
         context.history = Some(history);
         context.files = Some(files);
         context.tracer = tracer;
@@ -313,6 +315,10 @@ impl Server {
         let mut tasks = vec![grpc, tokio::spawn(api::serve(api, context.clone()))];
         if let Some((listener, endpoint)) = nats.zip(nats_endpoint) {
             tasks.push(tokio::spawn(endpoint.serve(listener, context.clone())));
+        }
+        supervisor.spawn(api::MesosDiscovery(consensus.clone(), part.mesos.clone()));
+        if let Some((listener, config)) = mesos.zip(part.mesos) {
+            tasks.push(tokio::spawn(api::serve_mesos(listener, context.clone(), config)));
         }
         if let Some((listener, config)) = marathon.zip(part.marathon) {
             tasks.push(tokio::spawn(api::serve_marathon(listener, context, config)));
@@ -512,6 +518,7 @@ pub struct ServerListeners {
     rpc: Listener,
     api: Listener,
     marathon: Option<Listener>,
+    mesos: Option<Listener>,
     nats: Option<Listener>,
 }
 
@@ -529,11 +536,15 @@ impl ServerListeners {
             }
             None => None,
         };
+        let mesos = match &part.mesos {
+            Some(config) => Some(listen(env, "Mesos' API", "mesos-addr", config.addr).await?),
+            None => None,
+        };
         let nats = match part.nats_addr {
             Some(addr) => Some(listen(env, "NATS clients", "nats-addr", addr).await?),
             None => None,
         };
-        Ok(Self { rpc, api, marathon, nats })
+        Ok(Self { rpc, api, marathon, mesos, nats })
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) enum CallerIdentity {
     Unchecked,
     /// The holder of a token, or a caller without one if the token `everybody` exists.
     Token(Arc<ApiToken>),
-    /// A caller of Marathon's API without a token, as if it had one with the role for such callers.
+    /// A caller of Marathon's or Mesos' API without a token, which has the role for such callers.
     Anonymous(Arc<ApiToken>),
     /// The request has no token that is valid.
     Unknown(AuthFailure),
@@ -78,6 +78,11 @@ impl Caller {
     pub(crate) fn internal(token: Option<ApiToken>, granted: Vec<GrantedRole>) -> Self {
         let identity = token.map(Arc::new).map_or(CallerIdentity::Unchecked, CallerIdentity::Token);
         Self { granted, ..Self::without_roles(UNSPECIFIED_ADDR, identity) }
+    }
+
+    /// A caller without permissions, which gets `problem` where it needs a token.
+    pub(crate) fn refused(from: SocketAddr, problem: Problem) -> Self {
+        Self::without_roles(from, CallerIdentity::Unknown(AuthFailure::Refused(problem)))
     }
 
     fn without_roles(from: SocketAddr, identity: CallerIdentity) -> Self {

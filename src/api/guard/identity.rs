@@ -71,8 +71,8 @@ pub(crate) async fn identify(
     with_caller(&context, credential, request, next).await
 }
 
-/// Like [`identify`], for Marathon's port: its clients may lack TLS, and send their token in place
-/// of a password. A caller without one has the role `anonymous`.
+/// Like [`identify`], for Marathon's and Mesos' ports: their clients may lack TLS, and send their
+/// token in place of a password. A caller without one has the role `anonymous`.
 pub(crate) async fn identify_marathon_client(
     State((context, anonymous)): State<(Context, Option<Role>)>,
     request: Request,

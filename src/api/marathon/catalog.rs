@@ -134,6 +134,11 @@ impl<'s> AppCatalog<'s> {
     }
 }
 
+/// The ids of all jobs that are apps or pods, also of those that the caller does not see.
+pub(crate) fn app_ids<'s>(state: &'s State, caller: &'s Caller) -> BTreeMap<&'s JobId, String> {
+    AppCatalog::new(state, caller, state.stamp().at).ids
+}
+
 /// Whether a job is an app or a pod: as declared, otherwise a pod only if it came from one.
 pub(super) fn kind_of(job: &Job, id: &str) -> DefinitionKind {
     let declared = job.versions.iter().rev().find_map(|known| known.marathon.as_ref());

@@ -23,6 +23,7 @@ pub(super) mod status;
 mod tasks;
 mod tree;
 
+pub(super) use self::catalog::app_ids;
 pub use self::listener::serve_marathon;
 
 pub(crate) const RESOURCES: crate::permissions::Resources = &[status::ROUTES];

@@ -13,8 +13,9 @@ use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
 use crate::model::limits::{
-    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, POOL_NODES_MAX,
-    REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
+    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX,
+    MESOS_ZK_PATH_BYTES_MAX, POOL_NODES_MAX, REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES,
+    ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
 };
 use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
 use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
@@ -24,6 +25,7 @@ use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::format::FORMAT;
 use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVersion};
+use crate::state::mesos_masters::{MasterZnode, MesosMasterChange};
 use crate::state::pools::{PoolChange, PoolDecision};
 use crate::state::roles::RoleChange;
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
@@ -64,6 +66,11 @@ pub(super) const CASES: &[Case] = &[
             decision.events.push((PoolEvent::Overdue, name));
         }
         vec![PoolChange::Decide(parsed("w"), decision.into()).into()]
+    }),
+    case("the leader's znode below 127 new ones", |_| {
+        let parent = "/a".repeat(MESOS_ZK_PATH_BYTES_MAX / 2);
+        let znode = MasterZnode { parent, data: r#"{"id":"orch-1"}"#.to_owned() };
+        vec![MesosMasterChange::SetZnode(Some(znode)).into()]
     }),
     case("100 bindings, the last of 20,000", |cluster| {
         let bind = |number: usize| {

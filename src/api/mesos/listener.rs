@@ -1,0 +1,234 @@
+//! The listener of Mesos' API: its routes, authentication, and redirects to the leader.
+//!
+//! A call with a valid `Mesos-Stream-Id` is authenticated by it alone: its [`Caller`] has no
+//! permissions, and no rate limit counts it. A call is audited and traced if its own task uses
+//! `Context::propose`; it is also audited if it gets 401 or 403, or after [`audit_denial`].
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use serde_json::{Value, json};
+use tokio_util::task::AbortOnDropHandle;
+use tower_http::catch_panic::CatchPanicLayer;
+
+use super::discovery::{self, MasterAddress};
+use super::scheduler::Scheduler;
+use super::{SCHEDULER_PATH, reads};
+use crate::api::audit;
+use crate::api::context::Context;
+use crate::api::error::Problem;
+use crate::api::guard::{self, CALLER_NAME, Caller, Origins, https_required};
+use crate::api::revocation::TrackedConnection;
+use crate::api::serve::{ApiConnectionInfo, IdlePolicy, listen};
+use crate::model::mesos::MesosConfig;
+use crate::model::time::Timestamp;
+use crate::net::Listener;
+use crate::state::format::THIRD;
+
+tokio::task_local! {
+    /// The connection of the current call, if the server checks tokens.
+    static CONNECTION: Option<Arc<TrackedConnection>>;
+}
+
+/// State shared by all requests.
+pub(super) struct MesosListener {
+    pub(super) context: Context,
+    pub(super) config: MesosConfig,
+    pub(super) scheduler: Arc<Scheduler>,
+    /// Its advertised address.
+    pub(super) address: MasterAddress,
+    pub(super) started_at: Timestamp,
+    origins: Origins,
+}
+
+/// Serves Mesos' API until `context.stop`.
+pub async fn serve_mesos(listener: Listener, context: Context, config: MesosConfig) {
+    let shared = Arc::new(MesosListener {
+        context: context.clone(),
+        scheduler: Scheduler::new(context.clone()),
+        address: MasterAddress::own(&context.consensus, &config),
+        started_at: context.clock.now(),
+        origins: Origins::new(&context).under_any_name(),
+        config,
+    });
+    let _scheduler = AbortOnDropHandle::new(tokio::spawn(shared.scheduler.clone().run()));
+    let mut router = Router::new();
+    for prefix in ["", "/master"] {
+        router = router.route(&format!("{prefix}{SCHEDULER_PATH}"), post(call));
+        for (name, handler) in reads::routes().into_iter().chain([("redirect", get(redirect))]) {
+            router = router
+                .route(&format!("{prefix}/{name}.json"), handler.clone())
+                .route(&format!("{prefix}/{name}"), handler);
+        }
+    }
+    let router = router
+        .fallback(unknown_route)
+        .layer(CatchPanicLayer::custom(guard::after_panic))
+        .layer(from_fn_with_state(shared.clone(), admit))
+        .layer(from_fn_with_state(context.clone(), audit::record))
+        .layer(from_fn_with_state(shared.clone(), identify))
+        .layer(from_fn_with_state(context.clone(), guard::measure))
+        .with_state(shared);
+    let router = crate::traces::with_spans(router, &context);
+    listen(listener, context, router, IdlePolicy::KeepOwned).await;
+}
+
+async fn identify(
+    State(shared): State<Arc<MesosListener>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    // mesoshttp sends every call to the server that it asked first.
+    let is_redirected = request.headers().contains_key("mesos-stream-id")
+        && !shared.context.consensus.leadership().borrow().ready;
+    if (is_redirected || shared.scheduler.is_subscribed(request.headers()))
+        && request.uri().path().ends_with(SCHEDULER_PATH)
+        && let Some(&ApiConnectionInfo { from, .. }) = request.extensions().get()
+    {
+        // Only SUBSCRIBE asks for the caller's token.
+        let problem = Problem::bad_request("Mesos-Stream-Id not allowed in SUBSCRIBE; remove it");
+        request.extensions_mut().insert(Caller::refused(from, problem));
+        return next.run(request).await;
+    }
+    let state = State((shared.context.clone(), shared.config.anonymous));
+    guard::identify_marathon_client(state, request, next).await
+}
+
+async fn admit(
+    State(shared): State<Arc<MesosListener>>,
+    caller: Caller,
+    request: Request,
+    next: Next,
+) -> Response {
+    // Load balancers poll it.
+    if request.uri().path() != "/health"
+        && let Err(problem) = shared.check(&caller, &request)
+    {
+        return error_response(problem);
+    }
+    next.run(request).await
+}
+
+async fn call(
+    State(shared): State<Arc<MesosListener>>,
+    caller: Caller,
+    request: Request,
+) -> Response {
+    let consensus = &shared.context.consensus;
+    if !consensus.leadership().borrow().ready {
+        // With the path: Python's `requests` follows it before mesoshttp could append one, and
+        // pymesos and mesos-framework take only host and port.
+        return match discovery::leader(consensus) {
+            Ok(leader) if leader != shared.address => {
+                redirect_to(&leader, SCHEDULER_PATH, &request)
+            }
+            Ok(_) => error_response(discovery::no_leader()),
+            Err(problem) => error_response(problem),
+        };
+    }
+    if consensus.views().borrow().state.format() < THIRD {
+        let detail = "Mesos' API needs format 3 of the cluster's data; upgrade all servers";
+        return error_response(Problem::unavailable("no_leader", detail));
+    }
+    let connection = request.extensions().get::<Arc<TrackedConnection>>().cloned();
+    CONNECTION.scope(connection, shared.scheduler.handle(&shared, caller, request)).await
+}
+
+async fn redirect(State(shared): State<Arc<MesosListener>>, request: Request) -> Response {
+    shared.leader().map_or_else(error_response, |leader| redirect_to(&leader, "", &request))
+}
+
+fn redirect_to(leader: &MasterAddress, path: &str, request: &Request) -> Response {
+    let scheme = if is_tls(request) { "https" } else { "http" };
+    Redirect::temporary(&format!("{scheme}://{}{path}", leader.0)).into_response()
+}
+
+async fn unknown_route(caller: Caller) -> Response {
+    let detail = "route not found; for the supported part of Mesos' API: orch help mesos";
+    let unknown = || Problem::new(StatusCode::NOT_FOUND, "not_found", detail);
+    error_response(require_token(&caller).err().unwrap_or_else(unknown))
+}
+
+fn is_tls(request: &Request) -> bool {
+    request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls)
+}
+
+impl MesosListener {
+    /// Mesos' `MasterInfo` of this server.
+    pub(super) fn master_info(&self) -> Value {
+        self.address.info(&self.context.consensus)
+    }
+
+    /// The leader's address for this API.
+    pub(super) fn leader(&self) -> Result<MasterAddress, Problem> {
+        if self.context.consensus.leadership().borrow().ready {
+            return Ok(self.address.clone());
+        }
+        discovery::leader(&self.context.consensus)
+    }
+
+    /// The caller for a secret from the body of the current call, whose connection is closed when
+    /// that token is revoked. A server without tokens ignores the secret.
+    pub(super) async fn identify(&self, caller: &Caller, secret: &str) -> Caller {
+        let Ok(Some(connection)) = CONNECTION.try_with(Clone::clone) else { return caller.clone() };
+        // Whether this port requires TLS has been checked.
+        let secret = Some(secret.to_owned());
+        let caller = guard::identify_secret(&self.context, caller.from, true, secret).await;
+        if let Ok(Some(token)) = caller.token() {
+            connection.record_token(token, &caller);
+        }
+        audit::set_caller(caller.name());
+        caller
+    }
+
+    fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
+        caller.limited.clone().map_or(Ok(()), Err)?;
+        if self.config.tls && !is_tls(request) {
+            return Err(https_required("port"));
+        }
+        self.origins.check(request.headers(), request.uri(), is_tls(request))
+    }
+}
+
+/// Refuses a caller that is not authenticated, or exceeds a rate limit.
+pub(super) fn require_token(caller: &Caller) -> Result<(), Problem> {
+    caller.limited.clone().map_or(Ok(()), Err)?;
+    match caller.token() {
+        Err(_) if caller.is_anonymous() => Err(guard::unauthenticated(
+            "API token missing; send one as the framework's secret or the password of basic \
+             authentication, or start the servers with --mesos-anonymous ROLE",
+        )),
+        other => other.map(drop),
+    }
+}
+
+/// Runs the current call under the name of the framework's subscriber.
+pub(super) async fn as_subscriber<T>(subscriber: &Caller, work: impl Future<Output = T>) -> T {
+    audit::set_caller(subscriber.name());
+    audit::mark_allowed();
+    CALLER_NAME.scope(subscriber.name().to_owned(), work).await
+}
+
+/// Audits the current call if `problem` is a missing permission, although its response is a success.
+pub(super) fn audit_denial(problem: &Problem) {
+    if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&problem.status) {
+        audit::record_denial(json!({ "denied": problem.detail }));
+    }
+}
+
+/// An error as plain text, like Mesos'.
+pub(super) fn error_response(problem: Problem) -> Response {
+    let text = problem.detail.clone();
+    let (mut parts, _) = problem.into_response().into_parts();
+    parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    if let Some(scheme) = parts.headers.get_mut(WWW_AUTHENTICATE) {
+        *scheme = HeaderValue::from_static("Basic realm=\"orch\"");
+    }
+    Response::from_parts(parts, text.into())
+}

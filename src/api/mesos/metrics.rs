@@ -1,0 +1,54 @@
+//! The figures of `/metrics/snapshot`. Those of ended tasks count the ones that are still kept.
+
+use std::collections::BTreeMap;
+
+use super::catalog::FrameworkCatalog;
+use super::render::{scalars, sum};
+use crate::model::node::NodeState;
+use crate::state::State;
+
+/// The numbers of nodes that accept tasks, of other connected ones, and of lost ones.
+pub(super) fn agent_counts(state: &State) -> [usize; 3] {
+    let count = |wanted| state.nodes().filter(|node| node.state == wanted).count();
+    let active = state.nodes().filter(|node| node.is_schedulable()).count();
+    [active, count(NodeState::Ready).saturating_sub(active), count(NodeState::Lost)]
+}
+
+/// The figures of the cluster, by Mesos' names.
+pub(super) fn of_cluster(catalog: &FrameworkCatalog<'_>) -> BTreeMap<String, f64> {
+    let (state, mut all) = (catalog.state, BTreeMap::new());
+    let mut put = |name: &str, value: f64| all.insert(format!("master/{name}"), value);
+    let nodes = || state.nodes().filter(|node| node.state == NodeState::Ready);
+    let total = scalars(sum(nodes().map(|node| node.resources)));
+    let used = scalars(sum(nodes().map(|node| state.node_use(&node.name).resources)));
+    for ((name, total), (_, used)) in total.into_iter().zip(used) {
+        let share = if total > 0.0 { used / total } else { 0.0 };
+        for (figure, value) in [("total", total), ("used", used), ("percent", share)] {
+            put(&format!("{name}_{figure}"), value);
+            put(&format!("{name}_revocable_{figure}"), 0.0);
+        }
+    }
+    for (name, count) in catalog.count_states(state.allocs().map(|alloc| &**alloc)) {
+        put(&name.to_lowercase().replace("task_", "tasks_"), count as f64);
+    }
+    let [active, inactive, lost] = agent_counts(state);
+    let frameworks = || catalog.frameworks.iter().filter(|one| one.removed_at.is_none());
+    let connected = frameworks().filter(|one| one.is_connected()).count();
+    let disconnected = frameworks().count() - connected;
+    for (name, count) in [
+        ("elected", 1),
+        ("slaves_active", active),
+        ("slaves_inactive", inactive),
+        ("slaves_connected", active + inactive),
+        ("slaves_disconnected", 0),
+        ("slaves_unreachable", lost),
+        ("frameworks_active", connected),
+        ("frameworks_connected", connected),
+        ("frameworks_inactive", disconnected),
+        ("frameworks_disconnected", disconnected),
+        ("outstanding_offers", frameworks().map(|one| one.offers.len()).sum()),
+    ] {
+        put(name, count as f64);
+    }
+    all
+}
