@@ -118,6 +118,10 @@ impl TrackedConnection {
         }
     }
 
+    pub(super) fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Ordering::Relaxed)
+    }
+
     pub(super) fn is_valid(&self, state: &State, now: Timestamp) -> bool {
         let used_tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
         used_tokens.iter().all(|UsedToken { token, roles, granted }| {

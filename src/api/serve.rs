@@ -1,8 +1,9 @@
 //! The HTTP listener: limits the number of connections and closes idle ones.
 
+use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{self, Poll};
 use std::time::Duration;
 
@@ -32,11 +33,40 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Serves requests until `context.stop`, then gives open ones a short time to finish.
 pub async fn serve(listener: Listener, context: Context) {
-    listen(listener, context.clone(), router(context)).await;
+    listen(listener, context.clone(), router(context), IdlePolicy::Close).await;
+}
+
+/// What happens to a connection between requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IdlePolicy {
+    Close,
+    /// It stays open while it has a [`ConnectionOwner`].
+    KeepOwned,
+}
+
+/// An extension of each request under [`IdlePolicy::KeepOwned`].
+#[derive(Clone, Default)]
+pub(super) struct ConnectionOwner(Arc<Mutex<Option<Weak<dyn Any + Send + Sync>>>>);
+
+impl ConnectionOwner {
+    /// Keeps the connection open for as long as `owner` exists.
+    pub(super) fn set(&self, owner: Weak<impl Any + Send + Sync>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(owner);
+    }
+
+    fn exists(&self) -> bool {
+        let owner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        owner.as_ref().is_some_and(|owner| owner.strong_count() > 0)
+    }
 }
 
 /// Like [`serve`], with any router.
-pub(super) async fn listen(mut listener: Listener, context: Context, router: Router) {
+pub(super) async fn listen(
+    mut listener: Listener,
+    context: Context,
+    router: Router,
+    idle: IdlePolicy,
+) {
     let stop = context.stop.clone();
     let permits = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
     let registry = ConnectionRegistry::default();
@@ -65,12 +95,14 @@ pub(super) async fn listen(mut listener: Listener, context: Context, router: Rou
             tracing::debug!(%from, "closed a connection to the API: its address has too many");
             continue;
         };
-        let (router, stop) = (router.clone(), stop.clone());
+        let (router, stop) = (router.clone(), stop.child_token());
         let (context, registry) = (context.clone(), registry.clone());
         connections.spawn(async move {
             let tracked = context.security.is_some().then(|| registry.register());
             match accept_tls(stream, from, &context, tracked.as_ref()).await {
-                Ok((stream, info)) => serve_connection(stream, info, tracked, router, stop).await,
+                Ok((stream, info)) => {
+                    serve_connection(stream, info, tracked, router, idle, stop).await
+                }
                 Err(error) => tracing::debug!(%from, %error, "connection to the API failed"),
             }
             drop((permit, held));
@@ -136,6 +168,7 @@ async fn accept_tls(
 struct ConnectionService {
     router: Router,
     has_request: Arc<AtomicBool>,
+    owner: Option<ConnectionOwner>,
     info: ApiConnectionInfo,
     tracked: Option<Arc<TrackedConnection>>,
 }
@@ -158,6 +191,9 @@ where
         if let Some(tracked) = &self.tracked {
             request.extensions_mut().insert(tracked.clone());
         }
+        if let Some(owner) = &self.owner {
+            request.extensions_mut().insert(owner.clone());
+        }
         self.router.call(request)
     }
 }
@@ -167,28 +203,40 @@ async fn serve_connection(
     info: ApiConnectionInfo,
     tracked: Option<Arc<TrackedConnection>>,
     router: Router,
+    idle: IdlePolicy,
     stop: CancellationToken,
 ) {
     let has_request = Arc::new(AtomicBool::new(false));
+    let owner = (idle == IdlePolicy::KeepOwned).then(ConnectionOwner::default);
+    let timeout = Duration::from_millis(API_HEAD_TIMEOUT_MS);
     let service = TowerToHyperService::new(ConnectionService {
         router,
         has_request: has_request.clone(),
+        owner: owner.clone(),
         info,
         tracked,
     });
     // The library's header timeout starts only once it has detected the protocol, so idle
     // connections need their own.
     let silent = async {
-        tokio::time::sleep(Duration::from_millis(API_HEAD_TIMEOUT_MS)).await;
-        if has_request.load(Ordering::Relaxed) {
-            std::future::pending::<()>().await;
+        tokio::time::sleep(timeout).await;
+        if !has_request.load(Ordering::Relaxed) {
+            return;
         }
+        if let Some(owner) = &owner {
+            while has_request.swap(false, Ordering::Relaxed) || owner.exists() {
+                tokio::time::sleep(timeout).await;
+            }
+            // A response that is being sent is completed.
+            stop.cancel();
+        }
+        std::future::pending::<()>().await;
     };
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(API_HEAD_TIMEOUT_MS));
+        .header_read_timeout(owner.is_none().then_some(timeout));
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE_INTERVAL);
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     tokio::pin!(connection);

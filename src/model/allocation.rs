@@ -249,6 +249,8 @@ pub enum StopReason {
     Reclaimed,
     /// A user killed it, and it is replaced.
     Killed,
+    /// Its Mesos framework killed it.
+    KilledByFramework,
 }
 
 /// The status of an allocation.

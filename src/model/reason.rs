@@ -60,6 +60,8 @@ reasons! {
     "reclaimed_by" => ReclaimedBy { by: Box<JobId>, guarantee: Box<str> },
     /// It was killed through Marathon's API.
     "killed" => Killed,
+    /// Its Mesos framework has killed it.
+    "killed_by_framework" => KilledByFramework,
     /// It has another replica number after a kill through Marathon's API.
     "renumbered" => Renumbered { from: u32, to: u32 },
     /// Its node is lost, and it is not replaced yet.
@@ -404,6 +406,7 @@ impl From<StopReason> for Reason {
             StopReason::ProjectPaused => Self::ProjectPaused,
             StopReason::Reclaimed => Self::Reclaimed,
             StopReason::Killed => Self::Killed,
+            StopReason::KilledByFramework => Self::KilledByFramework,
         }
     }
 }

@@ -26,7 +26,9 @@ pub(super) fn plan(pass: &mut Pass<'_>) {
         for alloc in left.iter().filter(|alloc| alloc.is_active()) {
             let stops = match kind(alloc) {
                 Some(JobKind::System) => overdue || only_system,
-                Some(JobKind::Batch { .. } | JobKind::Workflow | JobKind::Framework) | None => overdue,
+                Some(JobKind::Batch { .. } | JobKind::Workflow | JobKind::Framework) | None => {
+                    overdue
+                }
                 Some(JobKind::Service { .. }) => false,
             };
             if stops {

@@ -119,7 +119,9 @@ impl Plan {
 
     /// Records the node that an unplaced replica waits for, if any.
     fn reserve_node_of(&mut self, refusals: &NodeRefusals) {
-        if let Some(NodeRefusal::BeingFreed { node } | NodeRefusal::ReservedForJob { node }) = refusals.most_frequent() {
+        if let Some(NodeRefusal::BeingFreed { node } | NodeRefusal::ReservedForJob { node }) =
+            refusals.most_frequent()
+        {
             self.reserved_nodes.insert(node.clone());
         }
     }

@@ -216,8 +216,7 @@ impl<'s> PlacementRound<'_, 's> {
         let known = self.plan.add_unplaced(request.id, NodeRefusals::default());
         // A replica for which capacity is being freed must not lose it to another.
         if pending.is_some() || !known.is_capacity_pending() {
-            known.refusals = expected
-                .unwrap_or_else(|| self.fleet.refusals(request));
+            known.refusals = expected.unwrap_or_else(|| self.fleet.refusals(request));
         }
         match pending {
             Some(pending) => self.victims.entry(request.id).or_default().extend(pending.victims),

@@ -106,6 +106,7 @@ fn respects_availability(reason: StopReason) -> bool {
         | StopReason::ProjectPaused
         | StopReason::Reclaimed
         | StopReason::Killed
+        | StopReason::KilledByFramework
         | StopReason::Reconnected => false,
     }
 }

@@ -126,7 +126,8 @@ impl ApplyContext<'_> {
             AllocAction::Lose(reason) => self.set_alloc_status(id, AllocStatus::Lost, reason),
             AllocAction::Disconnect(reason) => self.disconnect_alloc(&known, reason),
             AllocAction::Reconnect => self.reconnect_alloc(&known),
-            AllocAction::Forget | AllocAction::Abandon if self.state.awaits_acknowledgement(&known) => {}
+            AllocAction::Forget | AllocAction::Abandon
+                if self.state.awaits_acknowledgement(&known) => {}
             AllocAction::Forget if known.ended() => self.expire_alloc(id),
             AllocAction::Forget => {}
             // Successful runs still count, so that they are not repeated.

@@ -82,7 +82,10 @@ impl ApplyContext<'_> {
         reverts: Option<DeploymentId>,
     ) {
         let version = job.current().version;
-        let has_none = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow | JobKind::Framework);
+        let has_none = matches!(
+            job.spec().kind,
+            JobKind::Batch { .. } | JobKind::Workflow | JobKind::Framework
+        );
         if let Some(latest) = self.state.latest_deployment(job).filter(|latest| latest.active()) {
             let mut latest = (**latest).clone();
             if !has_none && job.runs_current(latest.version) {

@@ -691,7 +691,8 @@ impl ApplyContext<'_> {
     pub(super) fn expire_job(&mut self, id: &JobId) {
         let Some(job) = self.state.jobs.get(id).cloned() else { return };
         let version = job.current().version;
-        let done = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework) && !job.active();
+        let done =
+            matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework) && !job.active();
         if !(job.purged || done) || self.state.live_of(id).next().is_some() {
             return;
         }

@@ -32,6 +32,7 @@ impl Render for Reason {
             Self::CanaryStep { detail }
             | Self::CanaryFailed { detail }
             | Self::CanaryInconclusive { detail } => detail.to_string(),
+            Self::KilledByFramework => "its framework killed it".into(),
             Self::GroupBusy { group } => format!("waits for its turn in the group {group}"),
             Self::TriggerPaused { kind, failures: 1 } => {
                 format!("its {kind} trigger is paused after a failed run")

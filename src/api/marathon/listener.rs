@@ -18,7 +18,7 @@ use crate::api::audit;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::guard::{self, Caller, Origins, https_required};
-use crate::api::serve::{ApiConnectionInfo, listen};
+use crate::api::serve::{ApiConnectionInfo, IdlePolicy, listen};
 use crate::limits::MARATHON_ID_BYTES_MAX;
 use crate::model::marathon::{AnonymousRequest, Config};
 use crate::model::time::{Millis, Timestamp};
@@ -82,7 +82,7 @@ pub async fn serve_marathon(listener: Listener, context: Context, config: Config
         .layer(from_fn_with_state(context.clone(), guard::measure))
         .with_state(shared);
     let router = crate::traces::with_spans(router, &context);
-    listen(listener, context, router).await;
+    listen(listener, context, router, IdlePolicy::Close).await;
 }
 
 /// Records this server's address, which other servers report while it leads.

@@ -128,8 +128,10 @@ impl Controller for MesosDiscovery {
                     }
                 }
             }
+            let is_unused = self.1.is_none() && self.changes(&state, now.ready).is_empty();
             drop(state);
-            if let Ok(Err(_)) = tokio::time::timeout(POLL_INTERVAL, leadership.changed()).await {
+            let interval = if is_unused { Duration::MAX } else { POLL_INTERVAL };
+            if let Ok(Err(_)) = tokio::time::timeout(interval, leadership.changed()).await {
                 return Ok(());
             }
         }

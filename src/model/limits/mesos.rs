@@ -6,6 +6,8 @@
 pub const FRAMEWORKS_MAX: usize = 10_000;
 /// Frameworks of one project that are not removed.
 pub const PROJECT_FRAMEWORKS_MAX: usize = 100;
+/// Removed frameworks of one project whose job is kept.
+pub const PROJECT_REMOVED_FRAMEWORKS_KEPT: usize = 200;
 /// Frameworks that are connected at a time.
 pub const MESOS_STREAMS_MAX: usize = 256;
 /// Tasks of a framework that run, or whose end it has not acknowledged.

@@ -231,6 +231,7 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         | Reason::CleanupTimedOut { .. }
         | Reason::OutputIgnored { .. }
         | Reason::RunTimedOut
+        | Reason::KilledByFramework
         | Reason::TaskExited { .. }
         | Reason::TaskFailed { .. }
         | Reason::ExitsOmitted { .. }

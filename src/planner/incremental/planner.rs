@@ -255,7 +255,9 @@ impl Planner {
                 && state.job(id).is_some_and(|job| {
                     let held = state.projects().held(&id.project).resources;
                     job.spec().priority <= JobSpec::priority_default()
-                        && !state.guarantee(&id.project, *capacity).covers(held, job.spec().reserved())
+                        && !state
+                            .guarantee(&id.project, *capacity)
+                            .covers(held, job.spec().reserved())
                 })
         });
     }

@@ -52,13 +52,16 @@ pub struct OfferPool {
     cursor: Option<u64>,
     cluster: Option<Resources>,
     last_number: u64,
+    /// Whether a job avoided a subscriber in the last round.
+    has_avoid_rules: bool,
 }
 
 impl OfferPool {
     /// Starts making offers to a subscription.
-    pub fn subscribe(&mut self, framework: &Framework) {
-        self.subscribers.insert(framework.epoch, Subscriber::new(framework));
-        self.cursor = None;
+    pub fn subscribe(&mut self, state: &State, framework: &Framework) {
+        let mut own = Subscriber::new(framework);
+        state.nodes().for_each(|node| own.enqueue(&node.name));
+        self.subscribers.insert(framework.epoch, own);
     }
 
     /// Drops a subscription with its offers and filters.
@@ -133,7 +136,13 @@ impl OfferPool {
 
     /// Ends accepted offers, once their tasks are in the state. `unused` is filtered; it is none
     /// if no task was started, which counts as declining them.
-    pub fn release(&mut self, ids: &[OfferId], unused: Option<Capacity>, refuse: Millis, now: Timestamp) {
+    pub fn release(
+        &mut self,
+        ids: &[OfferId],
+        unused: Option<Capacity>,
+        refuse: Millis,
+        now: Timestamp,
+    ) {
         let Some(unused) = unused else {
             self.set_accepted(ids, false);
             return self.decline(ids.first().map_or(0, |id| id.epoch), ids, refuse, now);
@@ -141,7 +150,9 @@ impl OfferPool {
         let offers: Vec<_> = ids.iter().filter_map(|id| self.remove(*id)).collect();
         let Some(Offer { id, node, .. }) = offers.first() else { return };
         self.declined.remove(node);
-        self.subscribers.entry(id.epoch).and_modify(|own| own.set_filter(node, unused, now + refuse));
+        self.subscribers
+            .entry(id.epoch)
+            .and_modify(|own| own.set_filter(node, unused, now + refuse));
     }
 
     /// Ends offers unused; ignores those that are not valid.
@@ -168,6 +179,8 @@ impl OfferPool {
             self.changed.extend(nodes.chain(self.on_node.keys()).cloned());
         }
         self.cursor = Some(state.last_event());
+        self.has_avoid_rules =
+            self.subscribers.values().any(|own| state.avoid_rules(&own.job).next().is_some());
         let epochs: Vec<u64> = self.subscribers.keys().copied().collect();
         for epoch in &epochs {
             changes.rescinded.extend(self.time_out(state, *epoch, now));
@@ -214,6 +227,7 @@ impl OfferPool {
                     self.declined.remove(node);
                     self.changed.insert(node.clone());
                 }
+                Event::JobChanged { .. } if self.has_avoid_rules => return None,
                 Event::ProjectChanged { .. } | Event::Restored => return None,
                 _ => {}
             }
@@ -241,7 +255,8 @@ impl OfferPool {
     }
 
     fn can_receive(&self, state: &State, own: &Subscriber) -> bool {
-        own.wants_offers && has_quota_left(state, &own.job.project, self.offered_to(&own.job.project))
+        own.wants_offers
+            && has_quota_left(state, &own.job.project, self.offered_to(&own.job.project))
     }
 
     fn may_use(&self, state: &State, job: &JobId, node: &Node) -> bool {
@@ -301,7 +316,9 @@ impl OfferPool {
     fn rescind_over_quota(&mut self, state: &State) -> Vec<OfferId> {
         let mut surplus = Vec::new();
         for (name, offered) in &self.offered {
-            let Some(max) = state.projects().get(name).map(|one| &one.settings.max) else { continue };
+            let Some(max) = state.projects().get(name).map(|one| &one.settings.max) else {
+                continue;
+            };
             let mut used = state.projects().held(name);
             if max.exceeded(used, *offered).is_none() {
                 continue;
@@ -357,7 +374,13 @@ impl OfferPool {
         all.into_iter().map(|(epoch, _)| *epoch).collect()
     }
 
-    fn offer_node(&mut self, state: &State, name: &NodeName, now: Timestamp, made: &mut Vec<Offer>) {
+    fn offer_node(
+        &mut self,
+        state: &State,
+        name: &NodeName,
+        now: Timestamp,
+        made: &mut Vec<Offer>,
+    ) {
         // While tasks are being committed, its free capacity is not known; `release` brings it back.
         let node = state.node(name).filter(|_| !self.held_on(name).any(|held| held.is_accepted));
         let mut free = node.map(|node| Capacity::free(state, node)).unwrap_or_default();
@@ -378,7 +401,9 @@ impl OfferPool {
             };
             let Some(own) = self.subscribers.get_mut(&epoch) else { continue };
             own.mark_checked(name);
-            if !is_usable || offer.resources.lacks(SMALLEST_OFFER).is_some() || own.is_filtered(&offer)
+            if !is_usable
+                || offer.resources.lacks(SMALLEST_OFFER).is_some()
+                || own.is_filtered(&offer)
             {
                 continue;
             }
@@ -402,7 +427,12 @@ fn has_quota_left(state: &State, project: &ProjectName, offered: QuotaUsage) -> 
 }
 
 /// The part of `free` that a project's maximum allows beside its allocations and offers.
-fn within_quota(state: &State, name: &ProjectName, offered: QuotaUsage, free: Resources) -> Resources {
+fn within_quota(
+    state: &State,
+    name: &ProjectName,
+    offered: QuotaUsage,
+    free: Resources,
+) -> Resources {
     let Some(project) = state.projects().get(name) else { return free };
     let max = &project.settings.max;
     let left = max.resources().minus(state.projects().held(name).plus(offered).resources);

@@ -174,7 +174,12 @@ fn live<'s>(state: &'s State, project: &ProjectName) -> impl Iterator<Item = &'s
 }
 
 /// The largest part of the cluster that `held` is in any resource, divided by the project's weight.
-pub(crate) fn weighted_share(state: &State, project: &ProjectName, held: Resources, all: Resources) -> u128 {
+pub(crate) fn weighted_share(
+    state: &State,
+    project: &ProjectName,
+    held: Resources,
+    all: Resources,
+) -> u128 {
     let amount = |measure: Measure, of: Resources| {
         if measure == Measure::Gpu { of.gpu_total_milli() } else { measure.of(of) }
     };

@@ -30,7 +30,9 @@ impl JobCensus {
     /// Reads a job again; returns whether that affects allocations.
     pub(super) fn update(&mut self, state: &State, id: &JobId) -> bool {
         let spec = state.job(id).map(|job| job.spec());
-        let now = spec.map(|spec| (spec.priority, matches!(spec.kind, JobKind::Batch { .. } | JobKind::Framework)));
+        let now = spec.map(|spec| {
+            (spec.priority, matches!(spec.kind, JobKind::Batch { .. } | JobKind::Framework))
+        });
         let before = match now {
             Some(now) => {
                 *self.counts.entry(now).or_default() += 1;

@@ -36,7 +36,9 @@ pub fn job_health(state: &State, id: &JobId, now: Timestamp) -> Option<SourceHea
         _ if job.outcome == Some(JobOutcome::Complete) => SourceHealth::Healthy,
         _ if !job.active() => SourceHealth::Degraded,
         JobKind::Batch { .. } => SourceHealth::Progressing,
-        JobKind::Workflow | JobKind::Framework | JobKind::Service { replicas: 0 } => SourceHealth::Healthy,
+        JobKind::Workflow | JobKind::Framework | JobKind::Service { replicas: 0 } => {
+            SourceHealth::Healthy
+        }
         _ if status == Some(DeploymentStatus::Failed) || job.ongoing_incident(now).is_some() => {
             SourceHealth::Degraded
         }

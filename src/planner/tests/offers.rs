@@ -30,9 +30,13 @@ impl Master {
     /// Adds the framework `PROJECT/f`, and returns its epoch.
     fn subscribe(&mut self, project: &str) -> u64 {
         let info = FrameworkInfo { name: "f".into(), ..FrameworkInfo::default() };
-        let change = FrameworkChange::Subscribe { id: None, project: project.parse().unwrap(), info };
-        let Reply::Subscribed { job, epoch } = self.leader.cluster.apply(change.into()) else { panic!() };
-        self.pool.subscribe(self.leader.cluster.state.active_framework(&job).unwrap());
+        let change =
+            FrameworkChange::Subscribe { id: None, project: project.parse().unwrap(), info };
+        let Reply::Subscribed { job, epoch } = self.leader.cluster.apply(change.into()) else {
+            panic!()
+        };
+        let state = &self.leader.cluster.state;
+        self.pool.subscribe(state, state.active_framework(&job).unwrap());
         epoch
     }
 
@@ -59,8 +63,11 @@ impl Master {
     fn commit(&mut self, offer: &Offer, id: &str, size: u64) -> Result<AllocId, LaunchRefusal> {
         let spec = Arc::new(task_of(offer, size));
         let tasks = vec![TaskLaunch { id: id.into(), node: offer.node.clone(), spec }];
-        let change = FrameworkChange::Launch { job: offer.job.clone(), epoch: offer.id.epoch, tasks };
-        let Reply::Launched(mut results) = self.leader.cluster.apply(change.into()) else { panic!() };
+        let change =
+            FrameworkChange::Launch { job: offer.job.clone(), epoch: offer.id.epoch, tasks };
+        let Reply::Launched(mut results) = self.leader.cluster.apply(change.into()) else {
+            panic!()
+        };
         results.remove(0)
     }
 

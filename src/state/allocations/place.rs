@@ -215,7 +215,8 @@ impl ApplyContext<'_> {
         };
         let images = self.state.image_choices(&job, row.version, &row.node);
         // The name in the table is shared by all its allocations.
-        let mut alloc = self.new_alloc(Placement { node: node.name.clone(), ..row }, spec, reservation);
+        let mut alloc =
+            self.new_alloc(Placement { node: node.name.clone(), ..row }, spec, reservation);
         alloc.grant.images = images;
         alloc.failures = failures;
         alloc.failing_since = failing_since.or(in_a_row.map(|_| at));
@@ -229,7 +230,12 @@ impl ApplyContext<'_> {
     }
 
     /// The allocation of a placement that was checked, with its ID and address.
-    pub(crate) fn new_alloc(&mut self, row: Placement, spec: &JobSpec, (reserved, reserved_ports, ports): AllocReservation) -> Allocation {
+    pub(crate) fn new_alloc(
+        &mut self,
+        row: Placement,
+        spec: &JobSpec,
+        (reserved, reserved_ports, ports): AllocReservation,
+    ) -> Allocation {
         let at = self.stamp.at;
         self.state.next_alloc += 1;
         let id = AllocId(self.state.next_alloc);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::TaskLaunch;
-use crate::limits::{FRAMEWORKS_MAX, NAME_CHARS_MAX, PROJECT_FRAMEWORKS_MAX};
+use crate::limits::{
+    FRAMEWORKS_MAX, NAME_CHARS_MAX, PROJECT_FRAMEWORKS_MAX, PROJECT_REMOVED_FRAMEWORKS_KEPT,
+};
 use crate::model::allocation::StopReason;
 use crate::model::framework::{Disconnection, Framework, FrameworkInfo};
 use crate::model::job::{JobKind, JobSpec};
@@ -76,7 +78,7 @@ impl Change for FrameworkChange {
                 context.subscribed(job, *epoch)?;
                 let alloc = context.state.frameworks.task(job, task);
                 let alloc = alloc.ok_or_else(|| Rejected::not_found("task", task))?;
-                context.request_stop(alloc, StopReason::Killed);
+                context.request_stop(alloc, StopReason::KilledByFramework);
             }
             Self::Acknowledge { alloc } => {
                 if let Some(alloc) = context.state.allocs.get(alloc).filter(|one| one.ended()) {
@@ -124,7 +126,11 @@ impl ApplyContext<'_> {
             // Any other ID was made by Mesos.
             None => self.create_framework_job(project, &info.name)?,
         };
-        self.emit(Event::JobChanged { job: job.clone(), version: 1, change: JobChange::Subscribed });
+        self.emit(Event::JobChanged {
+            job: job.clone(),
+            version: 1,
+            change: JobChange::Subscribed,
+        });
         // This counter never goes back, not even in a restore.
         let epoch = self.state.next_event;
         self.state.frameworks.put(Framework {
@@ -149,7 +155,8 @@ impl ApplyContext<'_> {
         state.check_writable(project)?;
         let too_many = |message: String| Rejected::new(RejectedCode::TooLarge, message);
         let own = state.frameworks.all().filter(|one| one.job.project == *project);
-        if own.filter_map(|one| state.active_framework(&one.job)).count() >= PROJECT_FRAMEWORKS_MAX {
+        if own.filter_map(|one| state.active_framework(&one.job)).count() >= PROJECT_FRAMEWORKS_MAX
+        {
             return Err(too_many(format!(
                 "project {project} has {PROJECT_FRAMEWORKS_MAX} frameworks, the limit; remove one: \
                  orch stop JOB"
@@ -172,7 +179,21 @@ impl ApplyContext<'_> {
             state.check_counts(&spec, &project.settings)?;
         }
         self.store_job(&self.state.with_defaults(&spec, SpecOrigin::New), None)?;
+        self.purge_oldest_framework(project);
         Ok(job)
+    }
+
+    /// Keeps a client that always subscribes without an ID from using up the cluster's limit.
+    fn purge_oldest_framework(&mut self, project: &ProjectName) {
+        let own = self.state.frameworks.all().filter(|one| one.job.project == *project);
+        let jobs = own.filter_map(|one| Some((&one.job, self.state.job(&one.job)?)));
+        let removed: Vec<_> = jobs.filter(|(_, job)| job.stopped && !job.purged).collect();
+        if removed.len() >= PROJECT_REMOVED_FRAMEWORKS_KEPT
+            && let Some((id, _)) = removed.into_iter().min_by_key(|(_, job)| job.changed_at)
+        {
+            // Nothing refuses to stop a job that exists.
+            let _ = self.stop_job(&id.clone(), true);
+        }
     }
 
     fn disconnect_framework(&mut self, mut framework: Framework, grace: Millis) {

@@ -73,7 +73,9 @@ impl ApplyContext<'_> {
             return Err(Unavailable(block.to_string()));
         }
         let taken = || {
-            Unavailable(format!("node {node} no longer has the offered capacity; use another offer"))
+            Unavailable(format!(
+                "node {node} no longer has the offered capacity; use another offer"
+            ))
         };
         self.count_placement(job, &spec, node);
         let avoided = state.avoided_nodes(job);

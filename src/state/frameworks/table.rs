@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::framework::Framework;
+use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::state::table::Table;
 use crate::state::{Rejected, RejectedCode, State};
@@ -111,7 +112,8 @@ impl Table for FrameworkTable {
     fn shift_times(&mut self, by: i64) {
         self.change_each(|framework| {
             if let Some(times) = &mut framework.disconnected {
-                (times.since, times.deadline) = (times.since.shifted(by), times.deadline.shifted(by));
+                (times.since, times.deadline) =
+                    (times.since.shifted(by), times.deadline.shifted(by));
             }
         });
     }
@@ -150,15 +152,28 @@ impl State {
         Err(Rejected::new(RejectedCode::Conflict, message))
     }
 
+    /// The specifications of a framework's tasks that have not ended; none for another job.
+    pub(crate) fn task_specs(&self, job: &JobId) -> impl Iterator<Item = &Arc<JobSpec>> + use<'_> {
+        let tasks = self.frameworks.of_job(job).map(|_| self.live_of(job));
+        tasks.into_iter().flatten().flat_map(|alloc| &alloc.own_spec)
+    }
+
     /// In a restored snapshot of the cluster `now`: ends the tasks that have ended since, which
-    /// agents would run again.
+    /// agents would run again, and closes those whose end was acknowledged.
     pub(crate) fn keep_tasks_ended(&mut self, now: &State) {
-        let tasks = self.frameworks.all().flat_map(|framework| self.live_of(&framework.job));
-        for saved in tasks.cloned().collect::<Vec<_>>() {
-            self.put_alloc(match now.alloc(saved.id) {
-                Some(current) => (**current).clone(),
-                None => Allocation { status: AllocStatus::Lost, ready: false, ..(*saved).clone() },
-            });
+        let open = self.frameworks.all().flat_map(|one| self.frameworks.open_allocs(&one.job));
+        for saved in open.filter_map(|id| self.alloc(id).cloned()).collect::<Vec<_>>() {
+            if !saved.ended() {
+                self.put_alloc(match now.alloc(saved.id) {
+                    Some(current) => (**current).clone(),
+                    None => {
+                        Allocation { status: AllocStatus::Lost, ready: false, ..(*saved).clone() }
+                    }
+                });
+            }
+            if now.active_framework(&saved.job).is_some() && !now.frameworks.is_open(&saved) {
+                self.frameworks.close_task(&saved);
+            }
         }
     }
 }

@@ -202,9 +202,7 @@ impl ApplyContext<'_> {
         let mut jobs =
             self.state.jobs.iter().filter(|(id, job)| loses(&id.project) && runs(id, job.active()));
         let user = jobs.find(|(id, job)| {
-            let framework = self.state.frameworks.of_job(id).into_iter();
-            let tasks = framework.flat_map(|_| self.state.live_of(id)).flat_map(|one| &one.own_spec);
-            job.specs_in_use().chain(tasks).any(|spec| {
+            job.specs_in_use().chain(self.state.task_specs(id)).any(|spec| {
                 let names = self.state.names_of(spec);
                 self.work.add(cost::ROW + names.len() as u64 * cost::LOOKUP);
                 names.contains_key(name)

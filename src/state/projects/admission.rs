@@ -44,12 +44,21 @@ impl ApplyContext<'_> {
     }
 
     /// The same, also for the task of a framework.
-    pub(crate) fn admit_spec(&self, spec: &Arc<JobSpec>, origin: SpecOrigin) -> Result<Arc<JobSpec>, Rejected> {
+    pub(crate) fn admit_spec(
+        &self,
+        spec: &Arc<JobSpec>,
+        origin: SpecOrigin,
+    ) -> Result<Arc<JobSpec>, Rejected> {
         self.work.add(work::of(spec));
         let limits = self.state.projects.get(&spec.project).map(|project| &project.settings.max);
         if limits.is_some_and(|max| max.get(Measure::Jobs).or(max.get(Measure::Volumes)).is_some())
         {
             self.work.add_each(self.state.jobs_of(&spec.project).count(), 4 * cost::SCAN);
+            if spec.named_volumes().next().is_some() {
+                let jobs = self.state.jobs_of(&spec.project);
+                let tasks = jobs.map(|(id, _)| self.state.frameworks.open_tasks(id));
+                self.work.add_each(tasks.sum(), 2 * cost::LOOKUP);
+            }
         }
         self.metered(|state, meter| state.accept(spec, origin, meter))
     }
@@ -173,15 +182,19 @@ impl State {
     }
 
     /// Refuses a job that adds to the jobs or volumes of its project beyond their maximum.
-    pub(crate) fn check_counts(&self, spec: &JobSpec, settings: &ProjectSettings) -> Result<(), Rejected> {
+    pub(crate) fn check_counts(
+        &self,
+        spec: &JobSpec,
+        settings: &ProjectSettings,
+    ) -> Result<(), Rejected> {
         let (id, project) = (spec.id(), &spec.project);
         for (measure, max) in settings.max.amounts() {
             let others = || self.counted_specs(project).filter(|other| other.name != spec.name);
             let then = match measure {
                 Measure::Jobs => others().count() + 1,
-                Measure::Volumes => {
+                Measure::Volumes if spec.named_volumes().next().is_some() => {
                     let all = others().chain([spec]).flat_map(JobSpec::named_volumes);
-                    all.collect::<BTreeSet<_>>().len()
+                    all.chain(self.task_volumes(project)).collect::<BTreeSet<_>>().len()
                 }
                 _ => continue,
             };

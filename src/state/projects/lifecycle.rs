@@ -99,7 +99,9 @@ impl State {
     /// Refuses settings that the project's jobs violate.
     fn check_jobs(&self, project: &Project, new: &ProjectSettings) -> Result<(), Rejected> {
         for (id, job) in self.jobs_of(&project.name).filter(|(_, job)| !job.purged) {
-            let (spec, active) = (job.spec(), job.active());
+            // The next tasks of a framework get the new ceiling.
+            let (spec, active) =
+                (job.spec(), job.active() && job.spec().kind != JobKind::Framework);
             // A deployment may revert to where it began.
             let from =
                 self.latest_deployment(job).filter(|one| one.active()).and_then(|one| one.from);
@@ -114,7 +116,8 @@ impl State {
                 ));
             }
             if new.isolate != project.settings.isolate
-                && let Some(volume) = spec.named_volumes().next()
+                && let Some(volume) =
+                    self.task_specs(id).chain([spec]).find_map(|one| one.named_volumes().next())
             {
                 return conflict(format!(
                     "isolate can't be changed: job {id} would no longer find its volume {volume}; \

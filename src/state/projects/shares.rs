@@ -156,6 +156,12 @@ impl State {
         self.jobs_of(name).filter(|(_, job)| job.active()).map(|(_, job)| &**job.spec())
     }
 
+    /// The named volumes of the tasks of a project's frameworks, with duplicates.
+    pub(super) fn task_volumes(&self, name: &ProjectName) -> impl Iterator<Item = &str> + use<'_> {
+        let tasks = self.jobs_of(name).flat_map(|(id, _)| self.task_specs(id));
+        tasks.flat_map(|spec| spec.named_volumes())
+    }
+
     /// How much a project has of a measure.
     pub fn reserved_by(&self, name: &ProjectName, measure: Measure) -> u64 {
         match measure {
@@ -163,7 +169,7 @@ impl State {
             Measure::Messages => self.topics().used_by(name),
             Measure::Volumes => {
                 let volumes = self.counted_specs(name).flat_map(JobSpec::named_volumes);
-                volumes.collect::<BTreeSet<_>>().len() as u64
+                volumes.chain(self.task_volumes(name)).collect::<BTreeSet<_>>().len() as u64
             }
             _ => self.projects.held(name).of(measure),
         }

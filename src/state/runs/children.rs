@@ -80,6 +80,7 @@ impl State {
                 }
             }
             JobKind::Batch { .. } if !self.is_format_2() && !job.runs_current(number) => replaced(),
+            JobKind::Framework => replaced(),
             JobKind::Batch { .. } if has_other_count() => replaced(),
             JobKind::Batch { .. } => match job.outcome {
                 Some(JobOutcome::Complete) => Some(Ok(())),

@@ -6,16 +6,22 @@ use super::golden::golden;
 use super::{bytes_of, id, register, report, run, service, spec};
 use crate::format::THIRD;
 use crate::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
+use crate::jobfile::{Format, read};
+use crate::limits::PROJECT_REMOVED_FRAMEWORKS_KEPT;
 use crate::model::allocation::AllocStatus;
 use crate::model::framework::FrameworkInfo;
 use crate::model::job::JobKind;
 use crate::model::name::AllocId;
+use crate::model::project::SettingsPatch;
+use crate::model::quota::Measure;
 use crate::model::time::{Millis, Timestamp};
+use crate::projects::ProjectChange;
 use crate::{Command, Rejected, Reply, State, snapshot};
 
 pub(super) fn subscribe(id: Option<&str>) -> Command {
     let info = FrameworkInfo { name: "My Batch!".into(), ..FrameworkInfo::default() };
-    FrameworkChange::Subscribe { id: id.map(str::to_owned), project: Default::default(), info }.into()
+    FrameworkChange::Subscribe { id: id.map(str::to_owned), project: Default::default(), info }
+        .into()
 }
 
 fn launch(epoch: u64, task: &str) -> Command {
@@ -60,7 +66,9 @@ fn a_launch_of_an_earlier_subscription_is_refused() {
     let (mut state, epoch) = cluster();
     apply(&mut state, subscribe(Some("f"))).unwrap();
     assert!(apply(&mut state, launch(epoch, "u")).is_err());
-    assert!(apply(&mut state, FrameworkChange::Teardown { job: id("my-batch"), epoch }.into()).is_err());
+    assert!(
+        apply(&mut state, FrameworkChange::Teardown { job: id("my-batch"), epoch }.into()).is_err()
+    );
     assert_eq!(state.allocs().filter(|alloc| alloc.is_active()).count(), 1);
 }
 
@@ -95,15 +103,55 @@ fn the_job_of_a_framework_can_only_be_stopped() {
 #[test]
 fn a_restore_runs_no_task_again_and_ends_subscriptions() {
     let (mut state, epoch) = cluster();
-    run(&mut state, [FrameworkChange::Disconnect { job: id("my-batch"), epoch, grace: Millis(5) }.into()]);
+    run(
+        &mut state,
+        [FrameworkChange::Disconnect { job: id("my-batch"), epoch, grace: Millis(5) }.into()],
+    );
     let bytes = bytes_of(&state);
     golden("snapshot-frameworks-v1.bin", &bytes);
     assert_eq!(snapshot::read(&mut bytes.as_slice()).unwrap().frameworks(), state.frameworks());
 
     let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
-    run(&mut state, [report("n1", 1, AllocStatus::Complete), Command::RestoreChunk { offset: 0, bytes }]);
+    run(
+        &mut state,
+        [
+            report("n1", 1, AllocStatus::Complete),
+            acknowledge(1),
+            Command::RestoreChunk { offset: 0, bytes },
+        ],
+    );
     apply(&mut state, Command::RestoreCommit { length, checksum, keep_zk: false }).unwrap();
     assert_eq!(state.alloc(AllocId(1)).unwrap().status, AllocStatus::Complete);
+    assert_eq!(state.frameworks().open_tasks(&id("my-batch")), 0);
     assert_eq!(state.frameworks().find("f").unwrap().disconnected, None);
     assert!(apply(&mut state, launch(epoch, "u")).is_err());
+}
+
+#[test]
+fn the_volumes_of_all_tasks_count_for_the_quota() {
+    let (mut state, epoch) = cluster();
+    let edit = SettingsPatch { max: [(Measure::Volumes, Some(1))].into(), ..Default::default() };
+    let change = ProjectChange::Set(edit.into());
+    apply(&mut state, Command::ChangeProject { project: Default::default(), change }).unwrap();
+    let tasks = [("a", "one"), ("b", "one"), ("c", "two")].map(|(id, volume)| {
+        let text = format!("job: my-batch\nimage: a\nvolumes: ['{volume}:/data']");
+        let spec = read(&text, Format::Yaml).unwrap().remove(0).into();
+        TaskLaunch { id: id.into(), node: "n1".parse().unwrap(), spec }
+    });
+    let launch = FrameworkChange::Launch { job: id("my-batch"), epoch, tasks: tasks.into() };
+    let Ok(Reply::Launched(results)) = apply(&mut state, launch.into()) else { panic!() };
+    assert!(matches!(results[..], [Ok(_), Ok(_), Err(_)]), "{results:?}");
+}
+
+#[test]
+fn a_project_keeps_only_its_last_removed_frameworks() {
+    let (mut state, _) = cluster();
+    for _ in 0..PROJECT_REMOVED_FRAMEWORKS_KEPT + 3 {
+        let Ok(Reply::Subscribed { job, epoch }) = apply(&mut state, subscribe(None)) else {
+            panic!()
+        };
+        apply(&mut state, FrameworkChange::Teardown { job, epoch }.into()).unwrap();
+    }
+    assert_eq!(state.jobs().filter(|(_, job)| job.purged).count(), 3);
+    assert!(state.active_framework(&id("my-batch")).is_some());
 }

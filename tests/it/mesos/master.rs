@@ -128,7 +128,7 @@ fn read_endpoints_show_nodes_frameworks_and_jobs() {
     let etl = named(&state["frameworks"], "etl");
     assert!(etl["id"] == framework.id["value"] && etl["active"] == true, "{etl}");
     for (task, state) in [
-        (named(&named(&state["frameworks"], "marathon")["tasks"], "web"), "TASK_RUNNING"),
+        (named(&named(&state["frameworks"], "marathon")["tasks"], "web.default"), "TASK_RUNNING"),
         (named(&etl["tasks"], "load"), "TASK_RUNNING"),
         (named(&etl["completed_tasks"], "broken"), "TASK_FAILED"),
     ] {

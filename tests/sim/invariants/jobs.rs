@@ -94,7 +94,7 @@ fn reason_name(reason: StopReason) -> &'static str {
         StopReason::Rebalanced => "stops: rebalanced",
         StopReason::Reverted => "stops: reverted",
         StopReason::Reclaimed => "stops: reclaimed",
-        StopReason::Killed => "stops: killed",
+        StopReason::Killed | StopReason::KilledByFramework => "stops: killed",
         StopReason::ProjectPaused => "stops: project paused",
         StopReason::Reconnected => "stops: reconnected",
     }

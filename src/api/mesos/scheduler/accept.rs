@@ -37,12 +37,14 @@ impl Scheduler {
         own: &Subscription,
         offers: &[String],
         tasks: Vec<TaskInfo>,
-        refuse: Millis,
+        mut refuse: Millis,
     ) -> Result<(), Problem> {
         let launching = own.launches.read().await;
-        let parse = |id: &String| id.parse().map_err(|_| format!("offer {id} is unknown; use a newer one"));
+        let parse =
+            |id: &String| id.parse().map_err(|_| format!("offer {id} is unknown; use a newer one"));
         let ids: Result<Vec<OfferId>, _> = offers.iter().map(parse).collect();
-        let accepted = ids.and_then(|ids| Ok((self.lock().pool.accept(own.framework.epoch, &ids)?, ids)));
+        let accepted =
+            ids.and_then(|ids| Ok((self.lock().pool.accept(own.framework.epoch, &ids)?, ids)));
         let ((node, mut left), ids) = match accepted {
             Ok(accepted) => accepted,
             Err(why) => {
@@ -62,7 +64,10 @@ impl Scheduler {
                 }
             }
             drop(state);
-            self.launch(own, &valid, &mut launched).await?;
+            if !self.launch(own, &valid, &mut launched).await? {
+                // The framework has not declined what it could not get.
+                refuse = Millis(0);
+            }
             audit::describe(json!({ "node": node, "tasks": launched }));
         }
         guard.0 = None;
@@ -72,27 +77,36 @@ impl Scheduler {
     }
 
     /// Answers the tasks of offers that are not valid.
-    async fn drop_tasks(&self, own: &Subscription, tasks: &[TaskInfo], why: &str) -> Result<(), Problem> {
+    async fn drop_tasks(
+        &self,
+        own: &Subscription,
+        tasks: &[TaskInfo],
+        why: &str,
+    ) -> Result<(), Problem> {
         let state = self.state_after_launches(own).await?;
         // If the call is a retry, its tasks run, and the framework would start them twice.
-        let is_new = |task: &&TaskInfo| state.frameworks().task(&own.framework.job, &task.id).is_none();
+        let is_new = |task: &&TaskInfo| {
+            let open = state.frameworks().task(&own.framework.job, &task.id);
+            open.and_then(|id| state.alloc(id)).is_none_or(|alloc| alloc.ended())
+        };
         for task in tasks.iter().filter(is_new) {
             self.refuse(own, &task.id, &task.agent, LaunchRefusal::Unavailable(why.to_owned()));
         }
         Ok(())
     }
 
+    /// Returns whether the capacity of all tasks was still free.
     async fn launch(
         &self,
         own: &Subscription,
         mut rest: &[TaskLaunch],
         launched: &mut Vec<String>,
-    ) -> Result<(), Problem> {
+    ) -> Result<bool, Problem> {
         let image = |task: &TaskLaunch| task.spec.tasks.first().map(|task| task.runtime.clone());
         for same in rest.chunk_by(|one, other| image(one) == image(other)) {
             policies::scan(&self.context, &same[0].spec).await?;
         }
-        let mut batch = rest.len();
+        let (mut batch, mut was_free) = (rest.len(), true);
         while !rest.is_empty() {
             let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
             let tasks = rest.iter().take(batch).cloned().collect();
@@ -107,13 +121,14 @@ impl Scheduler {
             };
             let done = rest.split_off(..results.len()).unwrap_or_default();
             for (task, result) in done.iter().zip(results) {
+                was_free &= !matches!(result, Err(LaunchRefusal::Unavailable(_)));
                 match result {
                     Ok(_) => launched.push(task.id.clone()),
                     Err(why) => self.refuse(own, &task.id, task.node.as_str(), why),
                 }
             }
         }
-        Ok(())
+        Ok(was_free)
     }
 
     fn refuse(&self, own: &Subscription, task: &str, agent: &str, why: LaunchRefusal) {
@@ -137,7 +152,10 @@ fn check(
 ) -> Result<TaskLaunch, LaunchRefusal> {
     use LaunchRefusal::{Invalid, Unavailable};
     if task.agent != name.as_str() {
-        return Err(Invalid(format!("agent_id: {:?} is not that of the offer; use {name}", task.agent)));
+        return Err(Invalid(format!(
+            "agent_id: {:?} is not that of the offer; use {name}",
+            task.agent
+        )));
     }
     let node = state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
     let mut spec = task::translate(task, &own.framework, node).map_err(Invalid)?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -18,12 +19,14 @@ use super::Scheduler;
 use super::stream::EventSender;
 use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
 use super::updates::final_uuid;
-use crate::api::audit::AuditDetails;
+use crate::api::audit::details::AuditDetails;
 use crate::api::error::Problem;
 use crate::api::extract::{body_within, media_type};
 use crate::api::guard::Caller;
 use crate::api::mesos::discovery::no_leader;
 use crate::api::mesos::listener::{MesosListener, as_subscriber, error_response, require_token};
+use crate::api::revocation::TrackedConnection;
+use crate::api::serve::ConnectionOwner;
 use crate::limits::{MESOS_CALL_BYTES_MAX, MESOS_STREAMS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::framework::FrameworkInfo;
@@ -36,9 +39,13 @@ const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 const JSON: &str = "application/json";
 /// Smaller calls are parsed without a change of threads, which would take longer.
 const INLINE_BYTES: usize = 16 << 10;
+/// For how long a large reconciliation waits for its answers to be read.
+const READER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const READER_POLLS: u32 = 100;
 
 fn not_subscribed() -> Problem {
-    let detail = "Framework is not subscribed; send SUBSCRIBE, and its Mesos-Stream-Id with each call";
+    let detail =
+        "Framework is not subscribed; send SUBSCRIBE, and its Mesos-Stream-Id with each call";
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
 }
 
@@ -60,7 +67,7 @@ fn check_media_types(headers: &HeaderMap) -> Result<(), Problem> {
 
 impl Scheduler {
     /// Responds to a request to the scheduler API.
-    pub(in crate::api::mesos) async fn handle(
+    pub(in crate::mesos) async fn handle(
         &self,
         listener: &MesosListener,
         caller: Caller,
@@ -79,11 +86,15 @@ impl Scheduler {
     ) -> Result<Response, Problem> {
         let (parts, body) = request.into_parts();
         check_media_types(&parts.headers)?;
-        let own = parts.headers.get(STREAM_ID).and_then(|id| self.subscription(id.as_bytes()));
+        let own = self.subscription(&parts.headers);
         // A caller is not authenticated yet, since its secret may be in the body.
         let max = if own.is_some() { MESOS_CALL_BYTES_MAX } else { 4 * INLINE_BYTES };
         let body = body_within(body, max).await.map_err(|problem| {
-            if own.is_none() && parts.headers.contains_key(STREAM_ID) { not_subscribed() } else { problem }
+            if own.is_none() && parts.headers.contains_key(STREAM_ID) {
+                not_subscribed()
+            } else {
+                problem
+            }
         })?;
         let call = match body.len() {
             ..INLINE_BYTES => call::parse(&body),
@@ -91,21 +102,33 @@ impl Scheduler {
         };
         let call = call.map_err(Problem::bad_request)?;
         if let CallKind::Subscribe { info, suppressed, secret } = call.kind {
-            let caller = match secret.filter(|_| !parts.headers.contains_key(STREAM_ID)) {
+            let caller = match secret.filter(|_| own.is_none()) {
                 Some(secret) => listener.identify(&caller, &secret).await,
                 None => caller,
             };
             let project = authorize(&caller, &info)?;
             let change = FrameworkChange::Subscribe { id: call.framework_id, project, info };
-            return as_subscriber(&caller, self.subscribe(listener, &caller, change, suppressed)).await;
+            let connection = parts.extensions.get().cloned();
+            let subscribe = self.subscribe(listener, (&caller, connection), change, suppressed);
+            return as_subscriber(&caller, subscribe).await;
         }
         let own = own.filter(|own| call.framework_id.as_ref() == Some(&own.framework.id));
         let own = own.ok_or_else(not_subscribed)?;
+        // pymesos has one connection for all calls, and loses a call if that was closed.
+        if let Some(owner) = parts.extensions.get::<ConnectionOwner>() {
+            owner.set(Arc::downgrade(&own));
+        }
         as_subscriber(&own.caller, self.execute(&own, call.kind)).await?;
         Ok(StatusCode::ACCEPTED.into_response())
     }
 
-    fn subscription(&self, stream_id: &[u8]) -> Option<Arc<Subscription>> {
+    /// Whether a request has the ID of an open stream.
+    pub(in crate::mesos) fn is_subscribed(&self, headers: &HeaderMap) -> bool {
+        self.subscription(headers).is_some()
+    }
+
+    fn subscription(&self, headers: &HeaderMap) -> Option<Arc<Subscription>> {
+        let stream_id = headers.get(STREAM_ID)?.as_bytes();
         // In constant time, since it is a secret.
         let is_same = |known: &[u8]| {
             known.len() == stream_id.len()
@@ -126,19 +149,21 @@ impl Scheduler {
     async fn subscribe(
         &self,
         listener: &MesosListener,
-        caller: &Caller,
+        (caller, connection): (&Caller, Option<Arc<TrackedConnection>>),
         change: FrameworkChange,
         is_suppressed: bool,
     ) -> Result<Response, Problem> {
         let slot = self.context.stream_slot()?;
-        let stream_id = crate::auth::secret::random().map_err(|why| Problem::internal(why.to_string()))?;
+        let stream_id =
+            crate::auth::secret::random().map_err(|why| Problem::internal(why.to_string()))?;
         let _subscribing = self.subscribing.lock().await;
         let term = self.lock().term.ok_or_else(no_leader)?;
-        let is_replaced = |own: &Subscription| {
-            matches!(&change, FrameworkChange::Subscribe { id: Some(id), .. } if *id == own.framework.id)
-        };
-        if self.lock().connected.values().filter(|own| !is_replaced(own)).count() >= MESOS_STREAMS_MAX {
-            let detail = format!("{MESOS_STREAMS_MAX} frameworks are connected, the limit; stop one");
+        let is_replaced = |own: &Subscription| matches!(&change, FrameworkChange::Subscribe { id: Some(id), .. } if *id == own.framework.id);
+        if self.lock().connected.values().filter(|own| !is_replaced(own)).count()
+            >= MESOS_STREAMS_MAX
+        {
+            let detail =
+                format!("{MESOS_STREAMS_MAX} frameworks are connected, the limit; stop one");
             return Err(Problem::unavailable("too_many_streams", detail));
         }
         let events = EventSender::default();
@@ -146,11 +171,17 @@ impl Scheduler {
             Ok(Reply::Subscribed { job, epoch }) => {
                 let (mut all, state) = (self.lock(), self.state());
                 let framework = state.active_framework(&job).filter(|one| one.epoch == epoch);
-                let framework = framework.filter(|_| all.term == Some(term)).ok_or_else(no_leader)?;
-                events.send(event::subscribed(&framework.id, HEARTBEAT_INTERVAL, &listener.master_info()));
+                let framework =
+                    framework.filter(|_| all.term == Some(term)).ok_or_else(no_leader)?;
+                events.send(event::subscribed(
+                    &framework.id,
+                    HEARTBEAT_INTERVAL,
+                    &listener.master_info(),
+                ));
                 let own = Subscription {
                     framework: framework.clone(),
                     caller: caller.clone(),
+                    connection,
                     stream_id: stream_id.clone(),
                     events: events.clone(),
                     is_suppressed: is_suppressed.into(),
@@ -204,7 +235,12 @@ impl Scheduler {
 
     pub(super) fn decline(&self, own: &Subscription, offers: &[String], refuse: Millis) {
         let ids: Vec<_> = offers.iter().filter_map(|id| id.parse().ok()).collect();
-        self.lock().pool.decline(own.framework.epoch, &ids, refuse, self.context.consensus.log_time());
+        self.lock().pool.decline(
+            own.framework.epoch,
+            &ids,
+            refuse,
+            self.context.consensus.log_time(),
+        );
     }
 
     async fn kill(&self, own: &Subscription, task: String) -> Result<(), Problem> {
@@ -221,7 +257,12 @@ impl Scheduler {
         }
     }
 
-    async fn acknowledge(&self, own: &Subscription, task: &str, uuid: &[u8]) -> Result<(), Problem> {
+    async fn acknowledge(
+        &self,
+        own: &Subscription,
+        task: &str,
+        uuid: &[u8],
+    ) -> Result<(), Problem> {
         let job = &own.framework.job;
         let Some(alloc) = self.state().frameworks().task(job, task) else { return Ok(()) };
         let is_final = final_uuid(alloc) == uuid;
@@ -240,7 +281,10 @@ impl Scheduler {
     }
 
     /// The state in which all earlier launches of a framework are decided.
-    pub(super) async fn state_after_launches(&self, own: &Subscription) -> Result<Arc<State>, Problem> {
+    pub(super) async fn state_after_launches(
+        &self,
+        own: &Subscription,
+    ) -> Result<Arc<State>, Problem> {
         drop(own.launches.write().await);
         let state = self.context.newest().await?.state;
         let epoch = state.active_framework(&own.framework.job).map(|framework| framework.epoch);
@@ -249,10 +293,21 @@ impl Scheduler {
     }
 
     async fn reconcile(&self, own: &Subscription, tasks: &[String]) -> Result<(), Problem> {
-        let (state, job) = (self.state_after_launches(own).await?, &own.framework.job);
+        let (mut state, job) = (self.state_after_launches(own).await?, &own.framework.job);
         let all = tasks.is_empty().then(|| state.frameworks().open_allocs(job));
         let mut known: Vec<_> = all.into_iter().flatten().collect();
+        let mut waits = 0..READER_POLLS;
         for task in tasks {
+            if !own.events.has_capacity() && !waits.is_empty() {
+                while !own.events.has_capacity()
+                    && own.events.end().is_none()
+                    && waits.next().is_some()
+                {
+                    own.events.flush(false);
+                    tokio::time::sleep(READER_POLL_INTERVAL).await;
+                }
+                state = self.state_after_launches(own).await?;
+            }
             match state.frameworks().task(job, task) {
                 Some(alloc) => known.push(alloc),
                 None => own.send_update(&TaskStatus::from_master(
@@ -293,7 +348,9 @@ impl AuditDetails for FrameworkChange {
             }
             Self::Teardown { job, .. } => json!({ "call": "TEARDOWN", "job": job.to_string() }),
             Self::Launch { job, .. } => json!({ "call": "ACCEPT", "job": job.to_string() }),
-            Self::Kill { job, task, .. } => json!({ "call": "KILL", "job": job.to_string(), "task": task }),
+            Self::Kill { job, task, .. } => {
+                json!({ "call": "KILL", "job": job.to_string(), "task": task })
+            }
             Self::Disconnect { .. } | Self::Acknowledge { .. } => Value::Null,
         }
     }

@@ -22,11 +22,12 @@ const FAILOVER_BATCH: usize = 64;
 
 impl Scheduler {
     /// Serves frameworks whenever this server leads, until it stops.
-    pub(in crate::api::mesos) async fn run(self: Arc<Self>) {
+    pub(in crate::mesos) async fn run(self: Arc<Self>) {
         let (mut leadership, stop) = (self.context.consensus.leadership(), &self.context.stop);
         let mut is_running = true;
         while is_running {
-            let term = Some(leadership.borrow().clone()).filter(|now| now.ready).map(|now| now.term);
+            let term =
+                Some(leadership.borrow().clone()).filter(|now| now.ready).map(|now| now.term);
             self.lock().reset(term);
             self.context.offers.waiting_projects.send_replace(Default::default());
             tokio::select! {
@@ -109,12 +110,15 @@ impl Scheduler {
         all.updates.retain(|job, _| is_active(job));
         all.left.retain(|job, _| is_active(job));
         let frameworks = state.frameworks().all();
-        let absent = frameworks.filter(|one| !all.connected.contains_key(&one.job) && is_active(&one.job));
+        let absent =
+            frameworks.filter(|one| !all.connected.contains_key(&one.job) && is_active(&one.job));
         let now = self.context.consensus.state_time();
         let changes = absent.filter_map(|framework| {
             let (job, epoch) = (framework.job.clone(), framework.epoch);
             match framework.disconnected.filter(|_| recorded.get(&job) == Some(&epoch)) {
-                Some(times) => (times.deadline <= now).then_some(FrameworkChange::Teardown { job, epoch }),
+                Some(times) => {
+                    (times.deadline <= now).then_some(FrameworkChange::Teardown { job, epoch })
+                }
                 None => {
                     let has_left = all.left.get(&job) == Some(&epoch);
                     let grace = Millis(if has_left { 0 } else { MESOS_RESUBSCRIBE_MS });

@@ -10,6 +10,7 @@ use orch_mesos::status::TaskStatus;
 use super::stream::{EventSender, StreamEnd};
 use super::updates::UpdateQueue;
 use crate::api::guard::Caller;
+use crate::api::revocation::TrackedConnection;
 use crate::model::framework::Framework;
 use crate::model::name::JobId;
 use crate::model::node::NodeState;
@@ -17,8 +18,8 @@ use crate::model::time::{Millis, Timestamp};
 use crate::planner::offers::OfferPool;
 use crate::state::{AllocChange, Event, NodeChange, State};
 
-/// As in Mesos.
-pub(super) const HEARTBEAT_INTERVAL: Millis = Millis::from_secs(15);
+/// Shorter than Mesos' 15 seconds: some clients give up after 10 without an event.
+pub(super) const HEARTBEAT_INTERVAL: Millis = Millis::from_secs(5);
 /// The number of updates that a framework gets in one round.
 const ROUND_UPDATES: usize = 512;
 
@@ -30,6 +31,8 @@ pub(super) struct Subscription {
     /// The secret that authenticates those.
     pub(super) stream_id: String,
     pub(super) events: EventSender,
+    /// The stream's connection, if the server checks tokens.
+    pub(super) connection: Option<Arc<TrackedConnection>>,
     pub(super) is_suppressed: AtomicBool,
     /// It has sent `TEARDOWN`, so that its removal is no error.
     pub(super) is_leaving: AtomicBool,
@@ -68,10 +71,11 @@ impl Subscriptions {
         self.remove_ended(state);
         self.read_events(state);
         let job = &own.framework.job;
-        let updates = self.updates.entry(job.clone()).or_insert_with(|| UpdateQueue::new(state, job));
+        let updates =
+            self.updates.entry(job.clone()).or_insert_with(|| UpdateQueue::new(state, job));
         updates.restart();
         updates.mark_changed(state.frameworks().open_allocs(job));
-        self.pool.subscribe(&own.framework);
+        self.pool.subscribe(state, &own.framework);
         self.connected.insert(job.clone(), own);
     }
 
@@ -126,6 +130,8 @@ impl Subscriptions {
                     own.events.send(event::error("Framework failed over"));
                 }
                 (Some(now), None) if now.epoch == epoch => return true,
+                // It gets time to subscribe with another token.
+                _ if own.connection.as_ref().is_some_and(|own| own.is_revoked()) => {}
                 (_, Some(StreamEnd::Disconnected)) => drop(self.left.insert(job.clone(), epoch)),
                 (_, Some(StreamEnd::TooMuchUnread)) => {
                     tracing::warn!(%job, "closing the stream of a framework that does not read it");
@@ -149,9 +155,14 @@ impl Subscriptions {
         };
         for record in events {
             match &record.event {
-                Event::AllocChanged { change: AllocChange::Placed | AllocChange::Removed, .. } => {}
+                Event::AllocChanged {
+                    change: AllocChange::Placed | AllocChange::Removed, ..
+                } => {}
                 Event::AllocChanged { alloc, job, .. } => {
-                    self.updates.get_mut(job).into_iter().for_each(|own| own.mark_changed([*alloc]));
+                    self.updates
+                        .get_mut(job)
+                        .into_iter()
+                        .for_each(|own| own.mark_changed([*alloc]));
                 }
                 Event::NodeChanged { node, change: NodeChange::State, state, .. }
                     if *state != NodeState::Ready =>

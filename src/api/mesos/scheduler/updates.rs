@@ -135,7 +135,8 @@ impl UpdateQueue {
         } else {
             status_of(state, alloc)
         };
-        let is_known = |healthy: &Option<bool>| status.healthy.is_none() || *healthy == status.healthy;
+        let is_known =
+            |healthy: &Option<bool>| status.healthy.is_none() || *healthy == status.healthy;
         status.uuid = Some(match status.state {
             TaskState::Staging => return None,
             TaskState::Running if acknowledged.is_some_and(is_known) => return None,
@@ -145,7 +146,13 @@ impl UpdateQueue {
         Some(status)
     }
 
-    fn send(&mut self, id: AllocId, status: TaskStatus, last: Millis, now: Timestamp) -> TaskStatus {
+    fn send(
+        &mut self,
+        id: AllocId,
+        status: TaskStatus,
+        last: Millis,
+        now: Timestamp,
+    ) -> TaskStatus {
         let delay = Millis(2 * last.0).clamp(RETRY_FIRST, RETRY_LAST);
         self.retries.insert((now + delay, id));
         self.in_flight.insert(id, InFlight { status: status.clone(), due: now + delay, delay });
@@ -178,7 +185,8 @@ mod tests {
         let Reply::Subscribed { job, epoch } = subscribed else { panic!() };
         let spec = Arc::new(read("job: framework\nimage: a", Format::Yaml).unwrap().remove(0));
         for id in 0..=MESOS_UPDATES_IN_FLIGHT_MAX {
-            let task = TaskLaunch { id: id.to_string(), node: node.name.clone(), spec: spec.clone() };
+            let task =
+                TaskLaunch { id: id.to_string(), node: node.name.clone(), spec: spec.clone() };
             apply(FrameworkChange::Launch { job: job.clone(), epoch, tasks: vec![task] }.into());
         }
         let (agent_id, reason) = (node.agent_id, Default::default());
