@@ -183,7 +183,7 @@ fn describe_change(event: &EventRow) -> String {
         "job" => match change {
             "created" => format!("created as {version}"),
             "completed" => "complete".to_owned(),
-            "failed" => "failed".to_owned(),
+            "failed" | "subscribed" | "disconnected" => change.to_owned(),
             "stopped" | "purged" | "autoscaled" => change.to_owned(),
             _ => format!("{change}, now {version}"),
         },

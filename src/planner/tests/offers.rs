@@ -125,7 +125,7 @@ fn a_filter_ends_with_its_time_a_revive_or_more_capacity() {
 #[test]
 fn offers_stay_within_the_quota_and_visit_all_nodes() {
     let mut master = Master::new(3);
-    master.leader.cluster.create("a", limits("", "cpu=2"));
+    master.leader.cluster.create("a", limits("cpu=1", "cpu=2"));
     master.subscribe("a");
     let mut nodes = BTreeSet::new();
     for _ in 0..3 {

@@ -16,6 +16,7 @@ const SOURCE: &str = concat!(
     include_str!("../../../src/model/limits/jetstream.rs"),
     include_str!("../../../src/model/limits/sources.rs"),
     include_str!("../../../src/model/limits/topics.rs"),
+    include_str!("../../../src/model/limits/mesos.rs"),
     include_str!("../../../src/model/limits/migration.rs"),
 );
 /// Ends the doc comment of a limit that users don't meet.

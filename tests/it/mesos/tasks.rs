@@ -154,7 +154,7 @@ fn a_container_has_its_files_port_volume_and_health_check() {
         "name": "web", "task_id": { "value": "web" },
         "resources": [scalar("cpus", 0.5), scalar("mem", 64.0), ports],
         "command": {
-            "value": script, "uris": [{ "value": format!("{}/app.tar.gz", files.url) }],
+            "value": script, "uris": [{ "value": format!("{root}/app.tar.gz") }],
             "environment": { "variables": [{ "name": "WORD", "value": "in" }] },
         },
         "container": {

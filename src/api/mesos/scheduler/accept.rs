@@ -1,6 +1,7 @@
 //! `ACCEPT`: checks tasks against their offers and the subscriber's permissions, and commits them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
 use orch_mesos::status::{TaskState, TaskStatus};
@@ -21,6 +22,9 @@ use crate::planner::offers::Capacity;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
 use crate::state::{Reply, State};
+
+/// One invalid task of a framework is logged in this time.
+const LOG_INTERVAL: Millis = Millis::from_secs(10);
 
 /// Closes the stream when dropped before the outcome of all tasks is known.
 struct LaunchGuard<'s>(Option<&'s Subscription>);
@@ -54,13 +58,16 @@ impl Scheduler {
             }
         };
         let mut guard = LaunchGuard(Some(own));
-        let mut launched = Vec::new();
+        let (mut launched, mut refused) = (Vec::new(), Vec::new());
         for tasks in tasks.chunks(LAUNCH_TASKS_MAX) {
             let (state, mut valid) = (self.state(), Vec::new());
             for task in tasks {
                 match check(&state, own, task, &node, &mut left) {
                     Ok(launch) => valid.push(launch),
-                    Err(why) => self.refuse(own, &task.id, &task.agent, why),
+                    Err(why) => {
+                        refused.push(&task.id);
+                        self.refuse(own, &task.id, &task.agent, why);
+                    }
                 }
             }
             drop(state);
@@ -68,7 +75,7 @@ impl Scheduler {
                 // The framework has not declined what it could not get.
                 refuse = Millis(0);
             }
-            audit::describe(json!({ "node": node, "tasks": launched }));
+            audit::describe(json!({ "node": node, "tasks": launched, "refused": refused }));
         }
         guard.0 = None;
         let (mut all, now) = (self.lock(), self.context.consensus.log_time());
@@ -136,8 +143,12 @@ impl Scheduler {
             LaunchRefusal::Invalid(why) => (TaskState::Error, "REASON_TASK_INVALID", why),
             LaunchRefusal::Unavailable(why) => (TaskState::Dropped, "REASON_INVALID_OFFERS", why),
         };
-        tracing::debug!(job = %own.framework.job, task, why = message, "task of a framework refused");
         let now = self.context.consensus.state_time();
+        let period = now.0 / LOG_INTERVAL.0;
+        if state == TaskState::Error && own.logged_period.swap(period, Ordering::Relaxed) != period
+        {
+            tracing::warn!(job = %own.framework.job, task, why = message, "task of a framework refused");
+        }
         own.send_update(&TaskStatus::from_master(task, Some(agent), state, reason, message, now));
     }
 }

@@ -186,6 +186,7 @@ impl Scheduler {
                     events: events.clone(),
                     is_suppressed: is_suppressed.into(),
                     is_leaving: false.into(),
+                    logged_period: 0.into(),
                     launches: Default::default(),
                 };
                 all.add(&state, Arc::new(own));
@@ -296,7 +297,8 @@ impl Scheduler {
         let (mut state, job) = (self.state_after_launches(own).await?, &own.framework.job);
         let all = tasks.is_empty().then(|| state.frameworks().open_allocs(job));
         let mut known: Vec<_> = all.into_iter().flatten().collect();
-        let mut waits = 0..READER_POLLS;
+        // Not for a framework that has not even read earlier events.
+        let mut waits = 0..if own.events.has_capacity() { READER_POLLS } else { 0 };
         for task in tasks {
             if !own.events.has_capacity() && !waits.is_empty() {
                 while !own.events.has_capacity()

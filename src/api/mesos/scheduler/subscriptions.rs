@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use orch_mesos::event;
 use orch_mesos::status::TaskStatus;
@@ -36,6 +36,8 @@ pub(super) struct Subscription {
     pub(super) is_suppressed: AtomicBool,
     /// It has sent `TEARDOWN`, so that its removal is no error.
     pub(super) is_leaving: AtomicBool,
+    /// The last period in which an invalid task was logged.
+    pub(super) logged_period: AtomicU64,
     /// Each `ACCEPT` holds it for reading. A task counts as unknown only after they have ended.
     pub(super) launches: tokio::sync::RwLock<()>,
 }

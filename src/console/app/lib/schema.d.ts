@@ -256,6 +256,8 @@ export interface components {
             index: number;
             /** @description The job's name in it. */
             job: string;
+            /** @description Its task ID, if a Mesos framework has launched it. */
+            mesos_task_id?: string | null;
             /** @description Its current activity or error, or why it is not placed; may be empty. */
             message: string;
             /** @description Why it moves to another node once its replacement is ready; absent if it does not. */
@@ -1381,6 +1383,23 @@ export interface components {
              */
             size: number;
         };
+        /** @description The Mesos framework that launches the tasks of a job. */
+        FrameworkStatus: {
+            /** @description Its ID in Mesos' API. */
+            id: string;
+            /** @description The name that it has subscribed with. */
+            name: string;
+            /** @description When it entered that state. */
+            since: components["schemas"]["Time"];
+            /** @description `connected`, `disconnected` or `removed`. */
+            state: string;
+            teardown_at?: components["schemas"]["Time"] | null;
+            /**
+             * Format: int32
+             * @description Ended tasks whose last status update it has not acknowledged.
+             */
+            unacknowledged: number;
+        };
         /** @description A step that waits for approval. */
         GateLine: {
             /** @description The run, for example `release.12`. */
@@ -1646,7 +1665,7 @@ export interface components {
             /**
              * Format: int32
              * @description Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-             *     runs that have not ended.
+             *     runs that have not ended; for a framework, that of such tasks.
              */
             desired: number;
             /**
@@ -1693,10 +1712,11 @@ export interface components {
              *     `degraded` (some replicas are ready), `failed` (no replica is ready, and some have failed),
              *     `stopping`, `stopped`. Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`,
              *     `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
-             *     by how the last one has ended; `stopped`.
+             *     by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
+             *     while disconnected, `stopping`, `stopped`.
              */
             state: string;
-            /** @description `service`, `batch`, `system` or `workflow`. */
+            /** @description `service`, `batch`, `system`, `workflow` or `framework`. */
             type: string;
             /**
              * Format: int32
@@ -1738,6 +1758,7 @@ export interface components {
             exposed?: components["schemas"]["ExposedPort"][];
             /** @description The last failure of each failing replica; at most 50. */
             failures: components["schemas"]["Failure"][];
+            framework?: components["schemas"]["FrameworkStatus"] | null;
             /** @description The images that the image names of its current version resolved to. */
             images?: components["schemas"]["PinnedImage"][];
             /** @description Its last incidents, newest first. */
@@ -2554,6 +2575,8 @@ export interface components {
                 index: number;
                 /** @description The job's name in it. */
                 job: string;
+                /** @description Its task ID, if a Mesos framework has launched it. */
+                mesos_task_id?: string | null;
                 /** @description Its current activity or error, or why it is not placed; may be empty. */
                 message: string;
                 /** @description Why it moves to another node once its replacement is ready; absent if it does not. */
@@ -2774,7 +2797,7 @@ export interface components {
                 /**
                  * Format: int32
                  * @description Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-                 *     runs that have not ended.
+                 *     runs that have not ended; for a framework, that of such tasks.
                  */
                 desired: number;
                 /**
@@ -2821,10 +2844,11 @@ export interface components {
                  *     `degraded` (some replicas are ready), `failed` (no replica is ready, and some have failed),
                  *     `stopping`, `stopped`. Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`,
                  *     `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
-                 *     by how the last one has ended; `stopped`.
+                 *     by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
+                 *     while disconnected, `stopping`, `stopped`.
                  */
                 state: string;
-                /** @description `service`, `batch`, `system` or `workflow`. */
+                /** @description `service`, `batch`, `system`, `workflow` or `framework`. */
                 type: string;
                 /**
                  * Format: int32
