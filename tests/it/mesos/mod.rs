@@ -2,7 +2,7 @@
 
 mod access;
 mod clients;
-mod framework;
+pub mod framework;
 mod master;
 mod offers;
 mod tasks;
@@ -83,7 +83,7 @@ fn resources(cpus: f64) -> Value {
 }
 
 /// A shell command with half a core.
-fn task(id: &str, script: &str) -> Value {
+pub fn task(id: &str, script: &str) -> Value {
     json!({
         "name": id, "task_id": { "value": id }, "resources": resources(0.5),
         "command": { "value": script },

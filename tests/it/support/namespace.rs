@@ -5,7 +5,6 @@ use std::fs::File;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -25,6 +24,11 @@ fn ip(arguments: &[&str]) -> Result<(), String> {
         "ip {}: {said}; network namespaces need root (CAP_NET_ADMIN and CAP_SYS_ADMIN)",
         arguments.join(" ")
     ))
+}
+
+fn enter(link: &File) {
+    move_into_link_name_space(link.as_fd(), Some(LinkNameSpaceType::Network))
+        .unwrap_or_else(|error| panic!("a thread can't enter the namespace: {error}"));
 }
 
 /// A network namespace; removed when dropped.
@@ -117,18 +121,24 @@ impl Namespace {
         self.command(&command(&[("ORCH_LOG", "info,openraft=error,sled=warn")], arguments))
     }
 
+    /// Moves this thread into it, with the threads and programs that it starts from now on. Only
+    /// for a test that has its process alone: the threads of [`Http`](super::Http) serve all tests.
+    pub fn enter(&self) {
+        enter(&self.link());
+    }
+
+    fn link(&self) -> File {
+        File::open(format!("/var/run/netns/{}", self.0)).unwrap()
+    }
+
     /// A runtime whose threads are in the namespace. Spawned tasks connect from there; a future
     /// passed to `block_on` does not.
     pub fn runtime(&self) -> tokio::runtime::Runtime {
-        let link = Arc::new(File::open(format!("/var/run/netns/{}", self.0)).unwrap());
-        let enter = move || {
-            move_into_link_name_space(link.as_fd(), Some(LinkNameSpaceType::Network))
-                .unwrap_or_else(|error| panic!("a thread can't enter the namespace: {error}"));
-        };
+        let link = self.link();
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
-            .on_thread_start(enter)
+            .on_thread_start(move || enter(&link))
             .build()
             .unwrap()
     }

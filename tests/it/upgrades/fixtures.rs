@@ -10,9 +10,13 @@
 //! - `agent.tar.gz`, `proxy.tar.gz`: the data directories of node `n1` and of proxy `p1`;
 //! - `project-backup`: the snapshot of project `shop`.
 //!
+//! From release 0.3.0 on there is also `docker-agent.tar.gz`: the data directory of node `n3`,
+//! which has containers on a cluster network.
+//!
 //! They are opened at the time at which they were made: deadlines and times to live continue from
 //! there, and no certificate has expired.
 
+use std::collections::BTreeMap;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 
@@ -20,10 +24,11 @@ use orch::clock::SystemClock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::seen::{assert_found, everything, tables};
+use super::seen::{assert_found, everything, forget, tables};
 use crate::proxy::certificates::issuer;
 use crate::support::zookeeper_client::Client;
-use crate::support::{Cluster, Http, LONG, LoopbackAddress, SHORT, orch, strict, wait_until};
+use crate::support::{Cluster, Http, LONG, LoopbackAddress, Namespace, Process, SHORT};
+use crate::support::{orch, strict, wait_until};
 
 /// Nobody is heard, and nobody is to be missed.
 pub const FLAGS: [&str; 4] = ["--node-timeout", "24h", "--zk-tick", "60s"];
@@ -31,6 +36,8 @@ pub const FLAGS: [&str; 4] = ["--node-timeout", "24h", "--zk-tick", "60s"];
 pub const ZK_PORT: u16 = 2181;
 /// Of Marathon's clients.
 const MARATHON_PORT: u16 = 8080;
+/// Of Mesos' clients.
+pub const MESOS_PORT: u16 = 5050;
 /// The flags of node `n1`.
 pub const AGENT_FLAGS: [&str; 6] = ["--runtime", "process", "--attr", "zone=a", "--class", "front"];
 /// The versions of secret `shop/password`.
@@ -39,6 +46,14 @@ pub const PASSWORDS: [&str; 2] = ["hush-first", "hush-second"];
 pub const KEPT_LINE: &str = "a line that is kept";
 /// The host name for which an operator has added a certificate.
 pub const HOST: &str = "web.example";
+
+/// Fields of replies that a restore from another cluster changes: it pauses pools, measures the
+/// health of sources again, and brings no keys of nodes back.
+const RESET_BY_RESTORE: [(&str, &[&str]); 3] = [
+    ("/v1/pools", &["state", "warnings"]),
+    ("/v1/sources/shop?project=shop", &["healthy_since"]),
+    ("/v1/tunnels", &["port", "public_key"]),
+];
 
 /// What is in a fixture.
 #[derive(Debug, Serialize, Deserialize)]
@@ -79,6 +94,12 @@ pub struct SecureManifest {
     pub measurements: Vec<(String, Value)>,
     /// The rows of the audit log.
     pub audit: Vec<Value>,
+    /// Further paths for [`read`], with their replies.
+    #[serde(default)]
+    pub reads: BTreeMap<String, Value>,
+    /// Commands that need the files of `n1` or `p1`, each with a part of its output.
+    #[serde(default)]
+    pub outputs: Vec<(String, String)>,
 }
 
 /// The time of day, in seconds since 1970.
@@ -106,12 +127,13 @@ fn releases() -> Vec<(PathBuf, Manifest)> {
     found
 }
 
-/// Puts a server on the list that also serves the clients of ZooKeeper and of Marathon; returns the
-/// address for the former.
+/// Puts a server on the list that also serves the clients of ZooKeeper, Marathon and Mesos; returns
+/// the address for the first.
 pub fn add_server(cluster: &mut Cluster, name: &str) -> SocketAddr {
     let address = cluster.add_server(name, &FLAGS);
-    let [zookeeper, marathon] = [ZK_PORT, MARATHON_PORT].map(|port| address.port(port));
-    let flags = format!("--zk-addr {zookeeper} --marathon-addr {marathon}");
+    let [zookeeper, marathon, mesos] =
+        [ZK_PORT, MARATHON_PORT, MESOS_PORT].map(|port| address.port(port));
+    let flags = format!("--zk-addr {zookeeper} --marathon-addr {marathon} --mesos-addr {mesos}");
     cluster.arguments(name).extend(flags.split(' ').map(str::to_owned));
     zookeeper
 }
@@ -120,6 +142,35 @@ pub fn add_server(cluster: &mut Cluster, name: &str) -> SocketAddr {
 pub fn marathon(cluster: &Cluster, server: &str) -> Http {
     let token = cluster.login(server).map(|(_, token)| token);
     Http::new(cluster.member(server).address.port(MARATHON_PORT)).with_token(token.as_deref())
+}
+
+/// The reply of `s1` to the administrator: of its own API below `/v1`, or else of Mesos' API.
+pub fn read(cluster: &Cluster, path: &str) -> Value {
+    let (_, token) = cluster.login("s1").unwrap();
+    let mesos = Http::new(cluster.member("s1").address.port(MESOS_PORT)).with_token(Some(&token));
+    let http = if path.starts_with("/v1/") { cluster.http("s1") } else { mesos };
+    wait_until(path, SHORT, || match http.try_get(path)? {
+        reply if reply.status == 200 => Ok(reply.value()),
+        reply => Err(reply.text()),
+    })
+}
+
+#[track_caller]
+fn has_its_reads(cluster: &Cluster, reads: &BTreeMap<String, Value>, source: &str) {
+    let found = reads.keys().map(|path| (path.clone(), read(cluster, path))).collect();
+    let mut expected = reads.clone().into_iter().collect();
+    // Composed by the server that answers.
+    forget(&mut expected, &["sentence", "summary", "next_step", "growth", "shrinking", "problem"]);
+    assert_found(&expected, &Value::Object(found), source);
+}
+
+/// Waits until a command line without quotes prints a text.
+#[track_caller]
+pub fn wait_for_output(cluster: &Cluster, line: &str, part: &str) {
+    wait_until(&format!("orch {line} to print {part}"), LONG, || {
+        let output = cluster.orch(&line.split(' ').collect::<Vec<_>>());
+        if output.stdout.contains(part) { Ok(()) } else { Err(output.to_string()) }
+    });
 }
 
 /// The rows of the audit log, oldest first.
@@ -176,6 +227,7 @@ fn the_data_directory_of_every_release_is_opened() {
         assert_found(&manifest.seen, &everything(&http), &source);
         if let Some(secure) = &manifest.secure {
             assert_found(&secure.tables, &tables(&http, &marathon(&cluster, &name)), &source);
+            has_its_reads(&cluster, &secure.reads, &source);
         }
         let row = http.get("/v1/servers").ok().value()["items"][0].clone();
         assert!(row["applied_index"].as_u64() > Some(manifest.index), "{source}: {row}");
@@ -257,6 +309,9 @@ fn the_backup_of_every_release_is_restored() {
         // Events are the cluster's own: they go on.
         expected.as_object_mut().unwrap().remove("events");
         remove_ephemerals(expected["znodes"].as_array_mut().unwrap());
+        // A framework counts as connected until the leader misses it.
+        let jobs = expected["jobs"].as_array_mut().unwrap().iter_mut();
+        jobs.filter(|job| job["job"] == "etl").for_each(|job| forget(job, &["state"]));
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);
         cluster.restart(&manifest.server);
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);
@@ -271,6 +326,11 @@ fn the_backup_of_every_release_is_restored() {
         certificates.retain(|row| row["problem"].is_null());
         let found = tables(&cluster.http(&manifest.server), &marathon(&cluster, &manifest.server));
         assert_found(&expected, &found, &source);
+        let mut reads = secure.reads;
+        for (path, fields) in RESET_BY_RESTORE {
+            reads.entry(path.to_owned()).and_modify(|reply| forget(reply, fields));
+        }
+        has_its_reads(&cluster, &reads, &source);
         has_its_secret(&cluster);
         // The snapshot of one project brings back what it has lost since.
         cluster.orch(&["var", "rm", "db/host", "--project", "shop"]).ok();
@@ -345,6 +405,9 @@ fn the_files_of_servers_agents_and_proxies_of_every_release_are_used() {
         }
         cluster.orch(&["logs", "talker", "--since", "1h"]).ok().says(&[KEPT_LINE]);
         cluster.wait_for_proxy("p1");
+        for (line, part) in &manifest.outputs {
+            wait_for_output(&cluster, line, part);
+        }
         for name in ["s1", "n1", "p1"] {
             let log = cluster.log(name);
             assert!(!log.contains("damaged"), "{source}: {name} can't read a file:\n{log}");
@@ -352,4 +415,31 @@ fn the_files_of_servers_agents_and_proxies_of_every_release_are_used() {
         opened += 1;
     }
     assert!(opened > 0, "no fixture has an agent and a proxy");
+}
+
+/// Its containers are gone with their engine. The tunnel needs neither that nor a server.
+#[test]
+fn an_agent_of_every_release_restores_its_cluster_network() {
+    for (path, manifest) in releases() {
+        let archive = path.join("docker-agent.tar.gz");
+        if !archive.exists() {
+            continue;
+        }
+        let (mut cluster, _) = server_at(&manifest);
+        cluster.add_agent("n3", &["--runtime", "process", "--network-proxy", "--dns-addr", "none"]);
+        unpack(&archive, &cluster.member("n3").data_dir);
+        let host = Namespace::new("fixture");
+        let arguments = cluster.arguments("n3").clone();
+        let mut command = host.orch(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        command.envs(cluster.clock_environment());
+        let agent = Process::start("n3", &mut command, &cluster.path().join("n3.log"));
+        let tunnels = &manifest.secure.unwrap().reads["/v1/tunnels"];
+        let block = tunnels["items"].as_array().unwrap().iter().find(|row| row["node"] == "n3");
+        let block = block.unwrap()["block"].as_str().unwrap().trim_end_matches("0/24");
+        wait_until("the node's address", LONG, || {
+            let shown = host.command(std::process::Command::new("ip").arg("address")).output();
+            let text = String::from_utf8(shown.unwrap().stdout).unwrap();
+            if text.contains(block) { Ok(()) } else { Err(text + &agent.log()) }
+        });
+    }
 }

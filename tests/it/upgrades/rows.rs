@@ -3,23 +3,39 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The rows of `state/snapshot` that contain an enum, and the file of each.
-const NESTED: [(&str, &str); 9] = [
+/// The rows that contain an enum, and the file of each.
+const NESTED: [(&str, &str); 18] = [
     ("Access", "access.rs"),
+    ("Alert", "alerts.rs"),
+    ("Budget", "budgets/table.rs"),
     ("Certificate", "certificates.rs"),
+    ("Framework", "frameworks/table.rs"),
     ("Marathon", "marathon/table.rs"),
+    ("MesosMaster", "mesos_masters.rs"),
+    ("Network", "networks.rs"),
+    ("Notification", "notifications/table.rs"),
+    ("Ownership", "ownership/table.rs"),
     ("Project", "projects/table.rs"),
     ("Role", "roles.rs"),
     ("Rule", "policies.rs"),
     ("Run", "runs/table.rs"),
     ("Secret", "secrets.rs"),
+    ("Source", "sources/table.rs"),
+    ("Topic", "topics/rows.rs"),
     ("Zk", "znodes/rows.rs"),
 ];
 
+/// The tables whose rows are all of one kind.
+const PLAIN: [&str; 3] = ["Anomaly", "Backup", "Pool"];
+
 /// Rows that no client can leave in a snapshot.
-const EXEMPT: [&str; 2] = [
+const EXEMPT: [&str; 4] = [
     // Exists only between two entries of one request; `tests/golden` has it.
     "Part",
+    // Is the rest of a request, with which the leader continues at once.
+    "Remainder",
+    // Exists only between two entries of one write of a variable.
+    "Reservation",
     // Is written into checksums only.
     "Zk::Digest",
 ];
@@ -27,31 +43,43 @@ const EXEMPT: [&str; 2] = [
 /// Fails unless each kind of row is in one of the snapshots.
 pub fn assert_complete(snapshots: &[&[u8]]) {
     let found: BTreeSet<_> = snapshots.iter().flat_map(|snapshot| variants(snapshot)).collect();
+    let own = declared("snapshot.rs").into_iter();
+    let own = own.map(|(row, content)| (row, content.contains("Row")));
+    let tables = tables().into_iter().map(|row| (row.clone(), !PLAIN.contains(&row.as_str())));
     let mut missing = Vec::new();
-    for (row, content) in declared("snapshot.rs", "Row") {
-        let rows = match NESTED.iter().find(|(name, _)| *name == row) {
-            Some((_, file)) => {
-                let mut words = content.split(|c: char| !c.is_alphanumeric());
-                let inner = declared(file, words.find(|word| word.ends_with("Row")).expect(&row));
-                inner.iter().map(|(inner, _)| format!("{row}::{inner}")).collect()
-            }
-            None => {
-                assert!(!content.contains("Row"), "add {row} to NESTED");
-                vec![row]
-            }
-        };
-        missing.extend(rows.into_iter().filter(|row| !found.contains(row)));
+    for (row, is_nested) in own.chain(tables) {
+        if is_nested {
+            let (_, file) = NESTED.iter().find(|(name, _)| *name == row).expect(&row);
+            let inner = declared(file).into_iter();
+            missing.extend(inner.map(|(inner, _)| format!("{row}::{inner}")));
+        } else {
+            missing.push(row);
+        }
     }
-    missing.retain(|row| !EXEMPT.contains(&row.as_str()));
+    missing.retain(|row| !found.contains(row) && !EXEMPT.contains(&row.as_str()));
     assert!(missing.is_empty(), "the fixture has no rows {missing:?}");
 }
 
-/// The variants of an enum of `state`, each with the rest of its line.
-fn declared(file: &str, name: &str) -> Vec<(String, String)> {
+fn source(file: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/state").join(file);
-    let source = std::fs::read_to_string(path).unwrap();
-    let (_, body) = source.split_once(&format!("enum {name} {{")).expect(name);
-    let lines = body.lines().take_while(|line| *line != "}");
+    std::fs::read_to_string(path).unwrap()
+}
+
+/// The rows of the tables in `with_tables!`.
+fn tables() -> Vec<String> {
+    let source = source("lib.rs");
+    let (_, list) = source.split_once("$define! {\n").expect("with_tables!");
+    let rows = list.lines().map_while(|line| line.split_once(" => "));
+    rows.map(|(_, row)| row.trim_end_matches(',').to_owned()).collect()
+}
+
+/// The variants of the enum `…Row` in a file of `state`, each with the rest of its line.
+fn declared(file: &str) -> Vec<(String, String)> {
+    let source = source(file);
+    let is_head = |line: &str| line.contains("enum ") && line.ends_with("Row {");
+    let mut lines = source.lines();
+    lines.find(|line| is_head(line)).expect(file);
+    let lines = lines.take_while(|line| *line != "}");
     let lines = lines.filter_map(|line| line.strip_prefix("    "));
     let variants = lines.filter(|line| line.starts_with(char::is_uppercase)).map(|line| {
         let (name, rest) = line.split_at(line.find(|c: char| !c.is_alphanumeric()).unwrap());

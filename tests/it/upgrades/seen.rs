@@ -17,7 +17,11 @@ pub fn everything(http: &Http) -> Value {
         let name = job["job"].as_str().unwrap();
         for part in ["spec", "versions"] {
             let path = format!("/v1/jobs/{name}/{part}?project={project}&consistency=stale");
-            seen.insert(format!("{project}/{name} {part}"), http.get(&path).ok().value());
+            let reply = http.get(&path);
+            // A Mesos framework has no job file.
+            if reply.status != 409 {
+                seen.insert(format!("{project}/{name} {part}"), reply.ok().value());
+            }
         }
     }
     seen.insert("jobs".to_owned(), jobs.into());
@@ -43,8 +47,9 @@ pub fn everything(http: &Http) -> Value {
         }
     }
     let dump = http.get("/v1/zk/dump?consistency=stale").ok().text();
-    let znodes: Vec<Value> =
-        dump.lines().map(|line| serde_json::from_str(line).expect("a row")).collect();
+    // Each leader writes its own znode there.
+    let dump = dump.lines().filter(|line| !line.contains(r#""/mesos"#));
+    let znodes: Vec<Value> = dump.map(|line| serde_json::from_str(line).expect("a row")).collect();
     seen.insert("znodes".to_owned(), znodes.into());
     seen.insert("imports".to_owned(), rows(http, "/v1/zk/imports?").into());
     // Absent where a restored state has taken another's place: those before are not its own.
@@ -53,7 +58,7 @@ pub fn everything(http: &Http) -> Value {
         seen.insert("events".to_owned(), events.ok().value()["items"].clone());
     }
     let mut seen = Value::Object(seen);
-    forget_passing(&mut seen);
+    forget(&mut seen, &PASSING);
     seen
 }
 
@@ -91,7 +96,7 @@ pub fn tables(http: &Http, marathon: &Http) -> Value {
         read(marathon, path);
     }
     let mut seen = Value::Object(seen);
-    forget_passing(&mut seen);
+    forget(&mut seen, &PASSING);
     seen
 }
 
@@ -109,13 +114,14 @@ fn rows(http: &Http, path: &str) -> Vec<Value> {
     }
 }
 
-fn forget_passing(value: &mut Value) {
+/// Removes these fields, at any depth.
+pub fn forget(value: &mut Value, keys: &[&str]) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|key, _| !PASSING.contains(&key.as_str()));
-            fields.values_mut().for_each(forget_passing);
+            fields.retain(|key, _| !keys.contains(&key.as_str()));
+            fields.values_mut().for_each(|field| forget(field, keys));
         }
-        Value::Array(rows) => rows.iter_mut().for_each(forget_passing),
+        Value::Array(rows) => rows.iter_mut().for_each(|row| forget(row, keys)),
         _ => {}
     }
 }

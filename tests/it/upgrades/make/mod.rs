@@ -1,7 +1,10 @@
 //! Makes the fixture of the release that this is: `scripts/fixture`, once for each release.
 
+mod containers;
+mod tables;
+
 use std::io::Write as _;
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,13 +14,15 @@ use serde_json::{Value, json};
 
 use super::fixtures::{
     AGENT_FLAGS, HOST, KEPT_LINE, Manifest, PASSWORDS, SecureManifest, add_server, audit_rows,
-    directory, marathon, now,
+    directory, marathon, now, wait_for_output,
 };
 use super::rows;
 use super::seen::{assert_found, everything, tables};
-use crate::proxy::certificates::{Pebble, self_signed};
+use crate::proxy::certificates::{Pebble, issuer, self_signed};
+use crate::support::files::FileServer;
 use crate::support::zookeeper_client::{Client, mode};
-use crate::support::{Cluster, LONG, LoopbackAddress, program, tls_config, wait_until};
+use crate::support::{Cluster, Http, LONG, LoopbackAddress, Namespace};
+use crate::support::{program, tls_config, wait_until};
 
 const DAY: i64 = 24 * 60 * 60;
 
@@ -105,8 +110,26 @@ steps:
     outputs: [text]
 "#;
 
+/// Prints the fetched file only if it has run before.
+const KEEPER: &str = r#"
+job: keeper
+replicas: 1
+command: [sh, -c, "test -e db/started && cat file; touch db/started tmp/file; exec sleep 100000"]
+fetch: [{ url: "URL/file", cache: true }]
+volumes: ["data:db"]
+scratch: ["tmp:tmp"]
+resources: { cpu: 0.1, memory: 16Mi }
+"#;
+
+/// Commands that show the fetch cache and the volume of `n1`, and the access log of `p1`.
+const OUTPUTS: [(&str, &str); 2] =
+    [("logs keeper --since 1h", "a fetched line"), ("logs --proxy front", "/logged")];
+
 /// The kinds of files that each archive must have, by a part of their path.
-const FILES: [(&str, &str, &[&str]); 3] = [
+///
+/// Missing are `program/orch`, a whole program; `anonymous-volumes.json`, which lists volumes that
+/// no agent of this release creates; and the secrets of tasks, which are in memory.
+const FILES: [(&str, &str, &[&str]); 4] = [
     (
         "s1",
         "data.tar.gz",
@@ -116,16 +139,41 @@ const FILES: [(&str, &str, &[&str]); 3] = [
             "ca.pem",
             "raft/",
             "snapshots/",
+            "signer",
+            "founding",
+            "program/installed",
+            "program/next/orch",
             "audit/",
-            "files/",
+            "audit.syslog",
+            ".artifacts",
+            ".checkpoint",
             "history/log/",
             "history/raw/",
             "history/minutes/",
             "history/hours/",
         ],
     ),
-    ("n1", "agent.tar.gz", &["identity.json", "allocs/", "tasks/", "output/", "services"]),
-    ("p1", "proxy.tar.gz", &["certificates", "services"]),
+    (
+        "n1",
+        "agent.tar.gz",
+        &[
+            "identity.json",
+            "allocs/",
+            "tasks/",
+            "output/",
+            "services",
+            "steps/",
+            "sandboxes/",
+            "volumes/",
+            "fetched/",
+        ],
+    ),
+    (
+        "n3",
+        "docker-agent.tar.gz",
+        &["cluster-network", "config/", "draining", "images.json", "warm/"],
+    ),
+    ("p1", "proxy.tar.gz", &["/certificates", "own-certificates", "services", "access-log/"]),
 ];
 
 #[test]
@@ -133,23 +181,42 @@ const FILES: [(&str, &str, &[&str]); 3] = [
 fn fixture() {
     let version = env!("CARGO_PKG_VERSION");
     let target = directory().join(format!("release-{version}"));
+    // The cluster network changes routes and the packet filter.
+    Namespace::new("fixture").enter();
+    // The state keeps the ports of some test servers. Other tests never get these.
+    std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "10000 19999").unwrap();
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let zookeeper = add_server(&mut cluster, "s1");
-    cluster.arguments("s1").extend(["--marathon-anonymous", "viewer"].map(str::to_owned));
+    let _syslog = found(&mut cluster);
     let mut times = earlier_measurements(&mut cluster);
     // A server that was there once, and can't come back.
     cluster.server("s2", &[]);
     cluster.wait_for_voters(2);
     cluster.remove_server("s1", "s2");
     cluster.kill("s2");
+    tables::lost_nodes(&mut cluster);
+    tables::revoked_session(&cluster, Client::connect(zookeeper, 1_200_000).unwrap());
     variables(&cluster);
     let token = access(&cluster);
+    tables::start_anomaly(&cluster);
     let hook = workflows(&cluster);
     kept_output(&cluster);
     times.push(measured(&cluster, 0));
     proxy(&mut cluster);
+    kept_files(&cluster);
+    tables::alerts(&cluster);
+    tables::scaling(&cluster);
+    tables::budgets(&cluster);
+    tables::source(&cluster);
+    tables::topics(&cluster);
+    tables::framework(&cluster);
     work(&mut cluster);
+    containers::run(&mut cluster);
+    tables::wait_for_anomaly(&cluster);
+    // What they run is not missed for a day.
+    cluster.kill("n1");
+    cluster.kill("n2");
     let mut client = Client::connect(zookeeper, 1_200_000).unwrap();
     let ephemeral = znodes(&mut client);
     // An import of which nothing has come yet.
@@ -168,21 +235,20 @@ fn fixture() {
     let [backup, project] =
         ["backup", "project-backup"].map(|name| target.join(name).display().to_string());
     cluster.orch(&["snapshot", "save", "--project", "shop", &project]).ok();
-    // Nothing happens any more.
+    // Nothing that clients see changes any more.
     let http = cluster.http("s1");
-    let index = || http.get("/v1/servers/self/checksum").ok().value()["applied_index"].as_u64();
-    let (seen, tables, index) = wait_until("a state that rests", LONG, || {
-        let before = index();
-        let (seen, tables) = (everything(&http), tables(&http, &marathon(&cluster, "s1")));
+    let look =
+        || (everything(&http), tables(&http, &marathon(&cluster, "s1")), tables::reads(&cluster));
+    let (seen, tables, reads) = wait_until("a state that rests", LONG, || {
+        let before = look();
         cluster.orch(&["snapshot", "save", &backup]).ok();
-        match index() {
-            after if after == before => Ok((seen, tables, after.unwrap())),
-            after => Err(format!("{before:?}, {after:?}")),
-        }
+        (look() == before).then_some(before).ok_or_else(String::new)
     });
+    let index = applied_index(&http);
     let measurements = times.into_iter().map(|at| measurement(&cluster, at).unwrap()).collect();
     let audit = audit_rows(&cluster);
     assert_found(&seen, &everything(&http), "a moment later");
+    let outputs = OUTPUTS.map(|(line, part)| (line.to_owned(), part.to_owned())).to_vec();
     cluster.kill("s1");
     rows::assert_complete(&[&snapshot, &std::fs::read(&project).unwrap()]);
     for (member, archive, kinds) in FILES {
@@ -198,7 +264,7 @@ fn fixture() {
         session: (client.session_id, client.password),
         ephemeral,
         seen,
-        secure: Some(SecureManifest { tables, token, hook, measurements, audit }),
+        secure: Some(SecureManifest { tables, token, hook, measurements, audit, reads, outputs }),
     };
     assert!(manifest.snapshot_index < manifest.index, "it has a log behind its snapshot");
     let manifest = serde_json::to_vec_pretty(&manifest).unwrap();
@@ -225,6 +291,43 @@ fn copy_of_program(cluster: &Cluster) -> Option<PathBuf> {
         std::fs::copy(program(), &copy).unwrap();
     }
     Some(copy)
+}
+
+fn applied_index(http: &Http) -> u64 {
+    http.get("/v1/servers/self/checksum").ok().value()["applied_index"].as_u64().unwrap()
+}
+
+fn wait_for_file(cluster: &Cluster, member: &str, name: &str) {
+    let path = cluster.member(member).data_dir.join(name);
+    wait_until(&format!("{name} of {member}"), LONG, || {
+        let about = std::fs::metadata(&path).map_err(|error| error.to_string())?;
+        if about.len() > 0 { Ok(()) } else { Err("it is empty".to_owned()) }
+    });
+}
+
+/// Founds a declared cluster on `s1`, and sets its time back. Returns its audit log's receiver.
+fn found(cluster: &mut Cluster) -> UdpSocket {
+    let address = cluster.member("s1").address;
+    let syslog = address.port(514);
+    let receiver = UdpSocket::bind(syslog).unwrap();
+    let [servers, agents, admin] = ["bootstrap", "agent", "admin"]
+        .map(|name| file(cluster, &format!("{name}.secret"), &format!("{name}-0123456789abcdef")));
+    let flags = format!(
+        "--marathon-anonymous viewer --mesos-anonymous admin --mesos-zk-path /mesos \
+         --network-range 10.64.0.0/16 --audit-syslog udp://{syslog} --expect 1 --join {} \
+         --bootstrap-secret-file {servers} --agent-secret-file {agents} --admin-token-file {admin}",
+        address.port(7401)
+    );
+    cluster.arguments("s1").extend(flags.split(' ').map(str::to_owned));
+    cluster.set_binary("s1", copy_of_program(cluster));
+    for ahead in [-42 * DAY, -41 * DAY + 120, -41 * DAY] {
+        cluster.set_clock(ahead);
+        cluster.restart("s1");
+        orch(cluster, &format!("var put clock {}", -ahead));
+    }
+    orch(cluster, "server set-time");
+    cluster.stop("s1");
+    receiver
 }
 
 /// Runs `s1` and `n1` at times whose measurements are kept by the hour, by minutes and as they
@@ -342,28 +445,43 @@ fn kept_output(cluster: &Cluster) {
     });
 }
 
+/// A task with a fetched file and a volume, and a program for the server's next upgrade.
+fn kept_files(cluster: &Cluster) {
+    let directory = cluster.path().join("served");
+    std::fs::create_dir(&directory).unwrap();
+    std::fs::write(directory.join("file"), format!("{}\n", OUTPUTS[0].1)).unwrap();
+    cluster.run(&KEEPER.replace("URL", &FileServer::start(directory).url));
+    let kind = [("content-type", "application/octet-stream")];
+    let program = b"#!/bin/sh\necho orch 9.0.0\n".to_vec();
+    cluster.http("s1").send("PUT", "/v1/servers/self/program", &kind, program).unwrap().ok();
+}
+
 /// A service without replicas under a host name.
 fn exposed(job: &str, host: &str) -> String {
     format!(
         "job: {job}\nreplicas: 0\ncommand: [sleep, '100000']\nports: {{ http: auto }}\n\
-         expose: {{ http: {{ host: {host} }} }}\n"
+         expose: {{ http: {{ host: {host}, access_log: true }} }}\n"
     )
 }
 
-/// A proxy that has stored services and a certificate.
+/// A proxy that has stored services, both kinds of certificates, and a request in its access log.
 fn proxy(cluster: &mut Cluster) {
     cluster.submit(&exposed("front", HOST));
     let certificate = file(cluster, "web.pem", &self_signed(HOST));
     orch(cluster, &format!("certificate add {certificate}"));
-    cluster.proxy("p1", &[]);
-    wait_until("the proxy's files", LONG, || {
-        let directory = &cluster.member("p1").data_dir;
-        let size = |name| std::fs::metadata(directory.join(name)).map_or(0, |of| of.len());
-        match ["certificates", "services"].map(size) {
-            sizes if !sizes.contains(&0) => Ok(()),
-            sizes => Err(format!("{sizes:?}")),
-        }
+    cluster.submit(&exposed("side", "side.example"));
+    let proxy = cluster.proxy("p1", &[]);
+    wait_for_file(cluster, "p1", "certificates");
+    wait_for_file(cluster, "p1", "services");
+    wait_until("a certificate from the cluster's authority", LONG, || {
+        Some(issuer(proxy, "side.example")).filter(|name| !name.is_empty()).ok_or_else(String::new)
     });
+    wait_for_file(cluster, "p1", "own-certificates");
+    let (line, path) = OUTPUTS[1];
+    Http::new(proxy.port(80)).send("GET", path, &[("host", HOST)], Vec::new()).unwrap();
+    wait_for_output(cluster, line, path);
+    // Its host name is not to be ordered later.
+    orch(cluster, "stop side --purge");
     cluster.kill("p1");
 }
 
@@ -436,9 +554,7 @@ fn interrupted_restore(cluster: &mut Cluster) {
     let connection = rustls::ClientConnection::new(tls.into(), name).unwrap();
     let address = cluster.api_address("s1");
     let mut stream = rustls::StreamOwned::new(connection, TcpStream::connect(&address).unwrap());
-    let http = cluster.http("s1");
-    let index = || http.get("/v1/servers/self/checksum").ok().value()["applied_index"].as_u64();
-    let (before, length) = (index(), orch::limits::RESTORE_CHUNK_BYTES + 1024);
+    let length = orch::limits::RESTORE_CHUNK_BYTES + 1024;
     let head = format!(
         "PUT /v1/snapshot HTTP/1.1\r\nhost: {address}\r\nauthorization: Bearer {token}\r\n\
          content-type: application/octet-stream\r\ncontent-length: {}\r\n\r\n",
@@ -446,13 +562,22 @@ fn interrupted_restore(cluster: &mut Cluster) {
     );
     stream.write_all(&[head.into_bytes(), vec![0; length]].concat()).unwrap();
     stream.flush().unwrap();
-    wait_until("a chunk", LONG, || if index() > before { Ok(()) } else { Err(String::new()) });
+    // Entries of this size have files of their own.
+    wait_for_file(cluster, "s1", "raft/frames-0000000000000000");
+    // Returns after all earlier entries are applied.
+    orch(cluster, "var put after chunk");
     cluster.restart("s1");
 }
 
 /// Jobs, their deployments, and the nodes they are on.
 fn work(cluster: &mut Cluster) {
-    cluster.agent("n2", &["--runtime", "process", "--attr", "zone=b", "--class", "back"]);
+    cluster.add_agent("n2", &["--runtime", "process", "--attr", "zone=b", "--class", "back"]);
+    let secret = cluster.path().join("agent.secret").display().to_string();
+    let arguments = cluster.arguments("n2");
+    let at = arguments.iter().position(|argument| argument == "--token").unwrap();
+    arguments.splice(at..at + 2, ["--agent-secret-file".to_owned(), secret]);
+    cluster.start_member("n2");
+    cluster.wait_for_node("n2", "ready");
     cluster.submit(JOBS);
     for (job, count) in [("web", 2), ("careful", 3), ("everywhere", 2), ("stopped", 1)] {
         cluster.wait_healthy(job, count);
@@ -492,9 +617,6 @@ fn work(cluster: &mut Cluster) {
     });
     cluster.wait_healthy("shop/till", 1);
     orch(cluster, "node eligible n2 off");
-    // What they run is not missed for a day.
-    cluster.kill("n1");
-    cluster.kill("n2");
 }
 
 fn deployed(cluster: &Cluster, job: &str, status: &str) {
