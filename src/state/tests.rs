@@ -9,7 +9,7 @@ mod bounds;
 mod budgets;
 mod checks;
 mod expose;
-mod format_2;
+mod formats;
 mod frameworks;
 pub(crate) mod golden;
 mod marathon;
@@ -494,7 +494,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
         }),
         node().prop_map(|name| Command::RemoveNode { node: name.parse().unwrap() }),
         Just(Command::RaiseFormat { format: format::FORMAT }),
-        prop::sample::select(format_2::later_commands()),
+        prop::sample::select([formats::format_3::examples(), formats::later_commands()].concat()),
         (job(), 1..4_u64, 0..4_u32, node())
             .prop_map(|(job, version, index, node)| place(&job, version, index, &node)),
         (0..12_u64).prop_map(|alloc| Command::StopAllocs {

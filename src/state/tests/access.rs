@@ -58,7 +58,7 @@ fn authority(created_at: u64) -> Authority {
     }
 }
 
-fn found(at: u64) -> Command {
+pub(super) fn found(at: u64) -> Command {
     let founder = member(MemberRole::Server, "s1");
     change(AccessChange::FoundAuthority { authority: authority(at), founder })
 }

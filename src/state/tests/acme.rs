@@ -17,7 +17,7 @@ pub(super) fn order(host: &str, bytes: usize) -> CertificateChange {
     CertificateChange::SetOrder(host.parse().unwrap(), Some(order))
 }
 
-fn failed() -> CertificateChange {
+pub(super) fn failed() -> CertificateChange {
     let (reason, again_at) = ("no".to_owned(), Timestamp(9));
     CertificateChange::Failed(IssuanceFailure { host: shop(), attempts: 1, reason, again_at })
 }

@@ -15,13 +15,13 @@ use crate::runs::RunChange;
 use crate::table::Table as _;
 use crate::{Command, Placement, Placements, State, codec};
 
-fn set(limit: Option<u64>) -> Command {
+pub(super) fn set(limit: Option<u64>) -> Command {
     let limits = [("cost".to_owned(), limit.map(Amount))].into();
     BudgetChange::Set(ProjectName::default(), BudgetPatch { limits, ..BudgetPatch::default() })
         .into()
 }
 
-fn raise() -> Command {
+pub(super) fn raise() -> Command {
     let (run, limits) = (RunId { job: id("web"), number: 1 }, parse_usage("cost=3").0);
     BudgetChange::Raise { run, step: None, limits, by: "ann".to_owned() }.into()
 }

@@ -12,7 +12,7 @@ use crate::model::deployment::DeploymentId;
 use crate::model::time::Millis;
 use crate::{Command, State, codec, snapshot};
 
-fn submit(version: u32) -> Command {
+pub(super) fn submit(version: u32) -> Command {
     let text = format!(
         "{{ job: j0, image: 'a:{version}', replicas: 1, update: {{ canary: 1, steps: [{{ check: 5m }}, \
          {{ traffic: 5% }}, {{ pause: 1m }}, {{ pause: manual }}], checks: {{ errors: 1%, job: j1 }} }} }}"

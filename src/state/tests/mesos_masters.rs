@@ -17,7 +17,7 @@ pub(super) fn publish(parent: &str, term: u8) -> Command {
     MesosMasterChange::SetZnode(Some(znode)).into()
 }
 
-fn address(port: Option<u8>) -> Command {
+pub(super) fn address(port: Option<u8>) -> Command {
     MesosMasterChange::SetAddress("s1".parse().unwrap(), port.map(|port| format!("a:{port}")))
         .into()
 }

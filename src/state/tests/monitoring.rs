@@ -100,7 +100,7 @@ fn resize(if_version: u64) -> Command {
 }
 
 /// Leaves a row of each kind.
-fn commands() -> Vec<Command> {
+pub(super) fn commands() -> Vec<Command> {
     let mut all = vec![
         Command::RaiseFormat { format: THIRD },
         register("n0"),

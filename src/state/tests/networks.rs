@@ -20,7 +20,7 @@ fn node(number: u8) -> NodeName {
     format!("n{number}").parse().unwrap()
 }
 
-fn member() -> JobSpec {
+pub(super) fn member() -> JobSpec {
     let text =
         "{ job: db, image: a, replicas: 1, networks: { n: { scope: cluster, allow: [b/c] } } }";
     jobfile::read(text, Format::Yaml).unwrap().remove(0)

@@ -13,7 +13,7 @@ use crate::sources::{PreviewStep, SourceAction, SyncFence, SyncStep};
 use crate::table::Table as _;
 use crate::{Command, State, snapshot};
 
-fn parent() -> SourceId {
+pub(super) fn parent() -> SourceId {
     SourceId::parse_relative(&Default::default(), "shop").unwrap()
 }
 
@@ -23,7 +23,7 @@ pub(super) fn create_like() -> Command {
     Command::ChangeProject { project: "copy".parse().unwrap(), change }
 }
 
-fn changes(epoch: u64) -> Vec<Command> {
+pub(super) fn changes(epoch: u64) -> Vec<Command> {
     let step = |step| SourceAction::Step(SyncFence { term: 1, epoch }, SyncStep::Preview(step));
     let previews = Some(PreviewSpec { limit: 1, ..PreviewSpec::default() });
     let changed = [("pr/1".to_owned(), Some("c1".to_owned()))].into();

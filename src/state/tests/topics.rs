@@ -23,44 +23,44 @@ fn project(name: &str) -> ProjectName {
     name.parse().unwrap()
 }
 
-fn topic() -> TopicId {
+pub(super) fn topic() -> TopicId {
     TopicId::new(&project("shop"), "orders").unwrap()
 }
 
-fn worker(by: &str) -> SubscriptionId {
+pub(super) fn worker(by: &str) -> SubscriptionId {
     SubscriptionId::new(&project(by), "worker").unwrap()
 }
 
-fn plain() -> TopicSpec {
+pub(super) fn plain() -> TopicSpec {
     TopicSpec::named("orders")
 }
 
-fn put(spec: TopicSpec) -> Command {
+pub(super) fn put(spec: TopicSpec) -> Command {
     TopicChange::Put { topic: topic(), spec: Arc::new(spec), mode: PutMode::Upsert }.into()
 }
 
-fn subscribe(by: &str, spec: SubscriptionSpec) -> Command {
+pub(super) fn subscribe(by: &str, spec: SubscriptionSpec) -> Command {
     let (spec, mode) = (Arc::new(spec), PutMode::Upsert);
     TopicChange::Subscribe { topic: topic(), subscription: worker(by), spec, mode }.into()
 }
 
-fn batch(by: &str, ops: Vec<TopicOp>) -> Command {
+pub(super) fn batch(by: &str, ops: Vec<TopicOp>) -> Command {
     TopicChange::Batch { by: project(by), groups: vec![(topic(), ops)] }.into()
 }
 
-fn keyed(key: &str) -> Message {
+pub(super) fn keyed(key: &str) -> Message {
     Message { key: Some(key.into()), body: "x".into(), ..Message::default() }
 }
 
-fn pull_op() -> TopicOp {
+pub(super) fn pull_op() -> TopicOp {
     TopicOp::Pull { subscription: "worker".into(), count: 10, max_bytes: None }
 }
 
-fn redrive() -> Command {
+pub(super) fn redrive() -> Command {
     TopicChange::Redrive { topic: topic(), subscription: worker("shop"), seq: None }.into()
 }
 
-fn purge() -> Command {
+pub(super) fn purge() -> Command {
     TopicChange::Purge { topic: topic(), from: 0, before: None, filter: None }.into()
 }
 
@@ -68,7 +68,7 @@ pub(super) fn maintain() -> Command {
     TopicChange::Maintain { topics: vec![topic()] }.into()
 }
 
-fn once() -> SubscriptionSpec {
+pub(super) fn once() -> SubscriptionSpec {
     SubscriptionSpec { max_deliver: Some(1), max_ack_pending: 1, ..SubscriptionSpec::default() }
 }
 

@@ -2,7 +2,7 @@
 
 mod batches;
 mod clients;
-mod imports;
+pub(crate) mod imports;
 mod members;
 mod moves;
 mod quotas;

@@ -20,7 +20,7 @@ use crate::state::znodes::{
 };
 use crate::state::{Rejected, RejectedCode};
 
-pub(super) const S: i64 = 5 << 32 | 0x10;
+pub(crate) const S: i64 = 5 << 32 | 0x10;
 /// Of the first copy: the log's entry that began it.
 pub(super) const G: u64 = 1;
 pub(super) const SESSION: i64 = 0x1000_0000_0000_0007;
@@ -36,7 +36,7 @@ fn owned(ephemeral_owner: i64) -> StatPersisted {
 }
 
 /// A session, an ACL, and a few znodes, in two chunks.
-pub(super) fn rows() -> [Vec<u8>; 2] {
+pub(crate) fn rows() -> [Vec<u8>; 2] {
     let mut first = vec![ROW_SESSION];
     SessionRow { id: SESSION, timeout: 9_000 }.write(&mut first);
     first.push(ROW_ACL);
@@ -86,11 +86,11 @@ fn set(path: &str, version: i32) -> Txn<'_> {
     Txn::SetData(SetDataTxn { path, data: Some(b"new"), version })
 }
 
-pub(super) fn start(live: bool, again: bool) -> ZkImportStep {
+pub(crate) fn start(live: bool, again: bool) -> ZkImportStep {
     ZkImportStep::Start { source: "there".into(), live, again }
 }
 
-pub(super) fn chunk(chunk: u64, bytes: Vec<u8>) -> ZkImportStep {
+pub(crate) fn chunk(chunk: u64, bytes: Vec<u8>) -> ZkImportStep {
     ZkImportStep::Rows { generation: G, chunk, bytes }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn behind(after: i64, bytes: Vec<u8>) -> ZkImportStep {
     ZkImportStep::Transactions { generation: G, after: S + after, bytes }
 }
 
-pub(super) fn copied(fuzzy: bool) -> ZkImportStep {
+pub(crate) fn copied(fuzzy: bool) -> ZkImportStep {
     ZkImportStep::Copied { generation: G, zxid: S, fuzzy }
 }
 

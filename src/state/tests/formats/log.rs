@@ -38,6 +38,16 @@ impl Log {
         self.request(&command.into().into());
     }
 
+    pub(super) fn all(&mut self, commands: impl IntoIterator<Item = Command>) {
+        commands.into_iter().for_each(|command| self.apply(command));
+    }
+
+    pub(super) fn finish_backlog(&mut self) {
+        while self.state.backlog() > 0 {
+            self.apply(Command::Continue);
+        }
+    }
+
     pub(super) fn submit(&mut self, yaml: &str) {
         for spec in specs(yaml) {
             self.apply(Command::SubmitJob { spec, if_version: None });

@@ -1,13 +1,24 @@
-//! The requests of each scenario.
+//! The scenarios of format 2, as release 0.2.0 writes them.
 
 use super::*;
+
+pub(super) const SCENARIOS: [(&str, WriteLog); 8] = [
+    ("workflows", workflows),
+    ("variables", variables),
+    ("projects", projects),
+    ("marathon", marathon_plans),
+    ("access", access_and_certificates),
+    ("secrets", secrets_and_roles),
+    ("jobs", jobs),
+    ("zookeeper", zookeeper),
+];
 
 pub(super) fn json(value: &str, lock: Option<bool>) -> VariableEdit {
     VariableEdit::Put { value: value.into(), json: true, lock }
 }
 
-pub(super) fn workflows(log: &mut Log) {
-    let file = text("workflows.yaml");
+fn workflows(log: &mut Log) {
+    let file = text("format-2/workflows.yaml");
     log.apply(register("n1"));
     log.put(Layer::Cluster, "db/host", r#""main""#);
     log.submit(&file);
@@ -90,9 +101,9 @@ pub(super) fn workflows(log: &mut Log) {
     log.place();
 }
 
-pub(super) fn variables(log: &mut Log) {
+fn variables(log: &mut Log) {
     let (cluster, web) = (|| Layer::Cluster, || Layer::Job(id("shop/web")));
-    let file = text("variables.yaml");
+    let file = text("format-2/variables.yaml");
     log.apply(register("n1"));
     log.submit(file.split("---").next().unwrap());
     log.put(cluster(), "db", r#"{"host":"main","port":5432,"debug":true}"#);
@@ -189,7 +200,7 @@ fn policy(name: &str, project: Option<&str>, checks: Vec<PolicyCheck>) -> Policy
     Policy { name: parsed(name), project: project.map(parsed), rules, scanner: None }
 }
 
-fn token(name: &str, secret: u8, project: Option<&str>) -> ApiToken {
+pub(super) fn token(name: &str, secret: u8, project: Option<&str>) -> ApiToken {
     ApiToken {
         name: parsed(name),
         digest: Digest([secret; 32]),
@@ -203,11 +214,11 @@ fn token(name: &str, secret: u8, project: Option<&str>) -> ApiToken {
     }
 }
 
-fn secret(name: &str, project: &str) -> SecretId {
+pub(super) fn secret(name: &str, project: &str) -> SecretId {
     SecretId { project: parsed(project), name: parsed(name) }
 }
 
-fn put_secret(id: SecretId, version: u64, key: u8) -> SecretChange {
+pub(super) fn put_secret(id: SecretId, version: u64, key: u8) -> SecretChange {
     let (key, data) = (vec![key; 9], vec![version as u8]);
     let version = SecretVersion { version, at: Timestamp(0), by: "ann".into(), key, data };
     SecretChange::Put { id, version }
@@ -217,7 +228,7 @@ fn binding(role: &str, subject: &str, project: Option<&str>) -> RoleBinding {
     RoleBinding { role: parsed(role), subject: parsed(subject), project: project.map(parsed) }
 }
 
-pub(super) fn projects(log: &mut Log) {
+fn projects(log: &mut Log) {
     log.apply(register("n1"));
     let edit = SettingsPatch {
         description: Some("the shop".into()),
@@ -392,7 +403,7 @@ fn plan(state: &State, steps: &[&[AppChange<'_>]]) -> MarathonDeploy {
     }
 }
 
-pub(super) fn marathon_plans(log: &mut Log) {
+fn marathon_plans(log: &mut Log) {
     use app::ActionKind::{Restart, Scale, Start, Stop};
     let deploy = |log: &mut Log, steps: &[&[AppChange<'_>]]| {
         log.apply(MarathonChange::Deploy(plan(&log.state, steps)));
@@ -471,7 +482,7 @@ pub(super) fn marathon_plans(log: &mut Log) {
     log.settle("one");
 }
 
-pub(super) fn access_and_certificates(log: &mut Log) {
+fn access_and_certificates(log: &mut Log) {
     let authority = |at: u8| Authority {
         certificate: vec![1, at],
         crossed: vec![at],
@@ -538,7 +549,23 @@ pub(super) fn access_and_certificates(log: &mut Log) {
     }));
 }
 
-pub(super) fn secrets_and_roles(log: &mut Log) {
+pub(super) fn provider() -> OidcProvider {
+    OidcProvider {
+        url: "https://sso.example".into(),
+        authorities: Some("pem".into()),
+        client_id: Some("orch".into()),
+        client_secret: vec![2; 9],
+        scopes: vec!["groups".into()],
+        audience: Some("orch".into()),
+        user_claim: "email".into(),
+        groups_claim: "groups".into(),
+        groups_separator: None,
+        require: [("hd".into(), "example".into())].into(),
+        ttl: Millis::from_secs(3600),
+    }
+}
+
+fn secrets_and_roles(log: &mut Log) {
     let password = || secret("password", "default");
     log.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() });
     log.apply(put_secret(password(), 1, 1));
@@ -563,21 +590,8 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
             changed_by: changed_by(),
         }));
     }
-    let provider = OidcProvider {
-        url: "https://sso.example".into(),
-        authorities: Some("pem".into()),
-        client_id: Some("orch".into()),
-        client_secret: vec![2; 9],
-        scopes: vec!["groups".into()],
-        audience: Some("orch".into()),
-        user_claim: "email".into(),
-        groups_claim: "groups".into(),
-        groups_separator: None,
-        require: [("hd".into(), "example".into())].into(),
-        ttl: Millis::from_secs(3600),
-    };
     for (name, proof) in [
-        ("sso", AuthMethod::Oidc(provider.into())),
+        ("sso", AuthMethod::Oidc(provider().into())),
         ("cards", AuthMethod::Certificates("pem".into())),
     ] {
         let issuer = Issuer { name: parsed(name), proof, changed_at, changed_by: changed_by() };
@@ -601,7 +615,7 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
     log.apply(SecretChange::RestoreWithoutKeys { length, checksum, keep_zk: false });
 }
 
-pub(super) fn jobs(log: &mut Log) {
+fn jobs(log: &mut Log) {
     // The commands of format 1, which are applied differently here.
     for name in ["log-entry-v3.bin", "log-entry-parts-v1.bin"] {
         codec::decode_batch(&file(name)).unwrap().1.iter().for_each(|request| log.request(request));
@@ -616,7 +630,7 @@ pub(super) fn jobs(log: &mut Log) {
     for name in ["hub", "password"] {
         log.apply(put_secret(secret(name, "default"), 1, 1));
     }
-    log.submit(&text("jobs.yaml"));
+    log.submit(&text("format-2/jobs.yaml"));
     let saved = log.state.clone();
     log.apply(Command::StopJob { job: id("db"), purge: true });
     let (length, checksum) = log.upload(&saved);
@@ -624,7 +638,7 @@ pub(super) fn jobs(log: &mut Log) {
     log.apply(Command::RequestPart { id: 12, number: 1, bytes: vec![1] });
 }
 
-pub(super) fn zookeeper(log: &mut Log) {
+fn zookeeper(log: &mut Log) {
     let commands = znodes::tests::one_of_each();
     let rows = commands.iter().filter_map(|command| match command {
         Command::ImportZk { name, step } if name == "half" => match &**step {
@@ -657,7 +671,7 @@ pub(super) fn zookeeper(log: &mut Log) {
         step(log, "merged", ZkImportStep::Abort { reason: "done".into(), generation, open: true });
     }
     // A migration needs a tree that no client has used.
-    let (length, checksum) = log.upload(&empty());
+    let (length, checksum) = log.upload(&empty(format::SECOND));
     log.apply(Command::RestoreCommit { length, checksum, keep_zk: false });
     for (name, end) in [("back", ZkImportStep::RolledBack), ("move", ZkImportStep::Finish)] {
         copy(log, name, true);
