@@ -27,6 +27,8 @@ const FIRST: u32 = 1;
 /// it; access; workflows; projects, policies, and layers and revisions of variables; Marathon's
 /// API; secrets, custom roles and issuers.
 pub const SECOND: u32 = 2;
+/// The format of release 0.3.0.
+///
 /// Bounds on the work of a log entry, with a backlog for the rest; bounds on the cells of runs;
 /// reservations of layers; snapshots with each version of a workflow once; owners of names, the
 /// permissions `engine:job` and `overcommit:job`, the rule `forbid`, and webhooks from secrets;
@@ -38,7 +40,8 @@ pub const SECOND: u32 = 2;
 /// that are shared or waited for; `fetch`, `scratch`, shared networks of tasks, volumes of processes;
 /// reasons as values; exits of tasks, and incidents; shares and models of GPUs, `avoid` and `gang`.
 pub const THIRD: u32 = 3;
-/// The newest format that this release supports.
+/// The newest format that this release supports. [`THIRD`] is released, so the next change of
+/// `apply` or of a command is format 4.
 pub const FORMAT: u32 = THIRD;
 
 /// The release of a server that reports this version and format: 0.2.0 may report 0.1.0.

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Flags of `orch server upgrade`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch server upgrade --from orch-0.3.0-linux-x86_64.tar.gz
+  orch server upgrade --from orch-0.4.0-linux-x86_64.tar.gz
   orch server upgrade --from https://files.example/orch.tar.gz --timeout 5m
 
 Save a snapshot first: see orch help upgrade.")]
