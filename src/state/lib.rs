@@ -3,8 +3,6 @@
 //! task or planner. Start at `command` for the changes, at `query` for the reads.
 
 use crate as state;
-#[cfg(test)]
-use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_model::{self as model, limits};
 
@@ -61,6 +59,8 @@ pub mod secrets;
 pub mod snapshot;
 pub mod sources;
 mod table;
+#[doc(hidden)]
+pub mod testing;
 mod time;
 mod together;
 pub mod topics;
@@ -111,6 +111,3 @@ macro_rules! with_tables {
     };
 }
 use with_tables;
-
-#[cfg(test)]
-mod tests;

@@ -63,6 +63,11 @@ const ONLY_IN: &[(&str, &[&str], &str)] = &[
         "every metric is declared in one file",
     ),
     ("SystemTime::now", &["env/clock.rs"], "one file reads the clock"),
+    (
+        "testing",
+        &["state/lib.rs", "state/testing.rs", "state/runs/mod.rs", "state/znodes/mod.rs"],
+        "only tests may change the state outside of apply",
+    ),
 ];
 
 /// Where names of metrics stand: those of this process, and those of what is measured.
@@ -275,6 +280,22 @@ fn no_test_file_is_forgotten() {
             .any(|line| line.trim_start_matches("pub ").trim() == format!("mod {module};"));
         if module != "main" && !named {
             faults.push(format!("tests/it/{name} is not named in tests/it/main.rs"));
+        }
+    }
+    none(&faults);
+}
+
+/// `state` has `test = false`, so a test in one of its files only runs if `tests/state` includes it.
+#[test]
+fn no_test_of_the_state_is_forgotten() {
+    let mut files = Vec::new();
+    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/state"), &mut files);
+    let tests: String = files.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+    let mut faults = Vec::new();
+    for file in sources().iter().filter(|file| file.package == "state") {
+        let has_tests = file.text.contains("#[test]") || file.text.contains("cfg(test)");
+        if has_tests && !tests.contains(&format!("/src/{}\"]", file.relative)) {
+            faults.push(format!("src/{}: move its tests to tests/state", file.relative));
         }
     }
     none(&faults);

@@ -6,8 +6,6 @@
 mod change;
 mod queue;
 mod table;
-#[cfg(test)]
-mod tests;
 
 pub use self::change::NotificationChange;
 pub use self::queue::{DeliveryResult, DeliveryStatus, Notification, NotifiedAlert, ReceiverQueue};

@@ -32,11 +32,9 @@ mod shared;
 mod spending;
 mod start;
 mod table;
+pub(crate) mod testing;
 mod topics;
 mod triggers;
-
-#[cfg(test)]
-mod tests;
 
 pub(super) use self::bounds::CellCount;
 pub use self::change::RunChange;

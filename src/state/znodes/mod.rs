@@ -27,6 +27,7 @@ mod rows;
 mod session;
 mod siblings;
 mod sorted_map;
+pub(crate) mod testing;
 mod tree;
 
 pub use self::acl::Requester;
@@ -46,6 +47,3 @@ pub use self::session::{Session, imported_password};
 pub use self::tree::{FIRST_ZXID, TreeWalk, ZnodeChange, ZnodeChangeKind, ZnodeTree};
 
 use crate::jute::digest;
-
-#[cfg(test)]
-pub(super) mod tests;

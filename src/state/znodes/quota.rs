@@ -85,7 +85,6 @@ fn format_values(count: i64, bytes: i64) -> String {
     format!("count={count},bytes={bytes}")
 }
 
-#[cfg(test)]
 impl RecountLimiter {
     /// Adds this number of visited znodes.
     pub(super) fn of(debt: u64, at: u64) -> Self {

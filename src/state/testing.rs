@@ -1,0 +1,90 @@
+//! Private parts of the state, for the tests in `tests/state`. Some functions change the state
+//! outside of `apply`, so no package may use this module; `tests/it/architecture.rs` checks that.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use crate::model::alert::Alert;
+use crate::model::job::JobSpec;
+use crate::model::name::{AllocId, NodeName, ProjectName};
+use crate::model::ownership::ClusterName;
+use crate::model::reason::Reason;
+use crate::model::time::Timestamp;
+pub use crate::runs::testing::*;
+use crate::table::Table as _;
+pub use crate::znodes::testing::*;
+use crate::{ApplyContext, Event, Rejected, Stamp, State};
+
+/// An empty state of this format, without the projects that `RaiseFormat` creates.
+pub fn with_format(format: u32) -> State {
+    State { format, ..State::default() }
+}
+
+pub fn stored_replies(state: &State) -> usize {
+    state.replies.len()
+}
+
+pub fn budget_rows(state: &State) -> usize {
+    state.budgets.rows().count()
+}
+
+pub fn budget_meters_and_queues(state: &State) -> (usize, usize) {
+    (state.budgets.meters.len(), state.budgets.queues.len())
+}
+
+pub fn labelled_names(state: &State, spec: &JobSpec) -> Vec<(ClusterName, ProjectName)> {
+    state.labelled_names(spec)
+}
+
+pub fn reason_of(event: &mut Event) -> Option<&Reason> {
+    event.reason_mut().map(|reason| &*reason)
+}
+
+pub fn shift_times(state: &mut State, by: i64) {
+    state.shift_times(by);
+}
+
+pub fn ensure_project(state: &mut State, name: &ProjectName, at: Timestamp) {
+    state.ensure_project(name, at);
+}
+
+pub fn lease(state: &mut State, spec: &JobSpec, node: &NodeName, id: AllocId) -> Option<Ipv4Addr> {
+    state.networks.lease(spec, node, id)
+}
+
+pub fn fire_alert(state: &mut State, stamp: Stamp, alert: &Arc<Alert>) {
+    ApplyContext::new(state, stamp).on_alert_firing(alert);
+}
+
+pub fn resolve_alert(state: &mut State, stamp: Stamp, alert: &Arc<Alert>) {
+    ApplyContext::new(state, stamp).on_alert_resolved(alert);
+}
+
+pub fn restore_project(
+    state: &mut State,
+    stamp: Stamp,
+    name: &ProjectName,
+    saved: &State,
+) -> Result<(), Rejected> {
+    ApplyContext::new(state, stamp).restore_project(name, saved).map(drop)
+}
+
+/// Calls `Table::merge_current` of each table.
+pub fn merge_tables(saved: &mut State, now: &State, from_other_cluster: bool) {
+    saved.tables_mut().into_iter().for_each(|table| table.merge_current(now, from_other_cluster));
+}
+
+/// Calls `Table::save_project` of each table.
+pub fn save_project_rows(state: &State, project: &ProjectName, backup: &mut State) {
+    state.tables().into_iter().for_each(|table| table.save_project(project, backup));
+}
+
+/// Calls `Table::remove_project` of each table.
+pub fn remove_project_rows(state: &mut State, project: &ProjectName) {
+    state.tables_mut().into_iter().for_each(|table| table.remove_project(project));
+}
+
+/// Calls `Table::restore_project` of each table.
+pub fn restore_project_rows(state: &mut State, project: &ProjectName, backup: &State) {
+    state.tables_mut().into_iter().for_each(|table| table.restore_project(project, backup));
+}

@@ -1,0 +1,5 @@
+//! The library's `notifications`, and its tests.
+
+mod tests;
+
+pub(crate) use orch_state::notifications::*;

@@ -1,0 +1,94 @@
+//! The table of cluster networks: full blocks and ranges, keys, snapshots and restores.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+
+use super::golden::golden;
+use super::{bytes_of, register, run};
+use crate::format::THIRD;
+use crate::jobfile::{self, Format};
+use crate::limits::NODE_ADDRESSES_MAX;
+use crate::model::cluster_network::Tunnel;
+use crate::model::job::JobSpec;
+use crate::model::name::{AllocId, NodeName};
+use crate::networks::{AnnouncedTunnel, NetworkChange, NetworkEdit};
+use crate::testing;
+use crate::{Adoption, Command, State, snapshot};
+
+fn node(number: u8) -> NodeName {
+    format!("n{number}").parse().unwrap()
+}
+
+pub(super) fn member() -> JobSpec {
+    let text =
+        "{ job: db, image: a, replicas: 1, networks: { n: { scope: cluster, allow: [b/c] } } }";
+    jobfile::read(text, Format::Yaml).unwrap().remove(0)
+}
+
+/// Sets a range of four blocks, gives a node a block and a key, and releases.
+pub(super) fn changes(number: u8, key: u8) -> Vec<Command> {
+    let tunnel = Tunnel { port: 7402, key: [key; 32], next_key: Some([key + 100; 32]) };
+    let all = [
+        NetworkEdit::SetRange("10.5.0.0/22".parse().unwrap()),
+        NetworkEdit::AssignBlock(node(number)),
+        NetworkEdit::SetTunnel(node(number), AnnouncedTunnel { tunnel, issue: 1 }),
+        NetworkEdit::ReleaseAddress(node(number), AllocId(1)),
+        NetworkEdit::ReleaseBlock(node(number)),
+    ];
+    all.map(|edit| Command::from(NetworkChange(vec![edit]))).into()
+}
+
+pub(super) fn arb_change() -> impl Strategy<Value = Command> {
+    (0..4_u8, 0..3_u8, 0..5_usize).prop_map(|(node, key, which)| changes(node, key).remove(which))
+}
+
+fn with_nodes(count: u8) -> State {
+    let mut state = State::default();
+    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    for number in 1..=count {
+        run(&mut state, [register(node(number).as_str())]);
+        run(&mut state, changes(number, number).into_iter().take(3));
+    }
+    state
+}
+
+#[test]
+fn no_address_block_or_key_has_two_holders() {
+    let (mut state, spec) = (with_nodes(5), member());
+    assert_eq!(state.networks().shortage(&node(5)), Some("no free block in --network-range"));
+    run(&mut state, changes(2, 2));
+    let leased: Vec<_> = (2..300)
+        .filter_map(|id| testing::lease(&mut state, &spec, &node(5), AllocId(id)))
+        .collect();
+    assert_eq!(leased.len(), NODE_ADDRESSES_MAX);
+    let leased: BTreeSet<_> = leased.iter().map(|address| address.octets()).collect();
+    assert!(leased.into_iter().eq((2..=254).map(|last| [10, 5, 1, last])));
+    run(&mut state, changes(5, 1));
+    assert_eq!(state.networks().shortage(&node(5)), Some("no free address"));
+    assert_eq!(state.tunnel(&node(5)), None);
+}
+
+#[test]
+fn a_running_container_is_not_adopted_into_a_network() {
+    let containers = [("db".parse().unwrap(), "c1".to_owned())].into();
+    let one =
+        Adoption { index: 0, node: node(1), ports: Vec::new(), containers, origin: String::new() };
+    let (_, why) = with_nodes(1).adoption_problem(&member(), &[one]).unwrap();
+    assert!(why.contains("scope: cluster"), "{why}");
+}
+
+#[test]
+fn a_restore_keeps_newer_keys_and_leases() {
+    let mut state = with_nodes(1);
+    run(&mut state, [Command::SubmitJob { spec: member().into(), if_version: None }]);
+    testing::lease(&mut state, &member(), &node(1), AllocId(7));
+    let bytes = bytes_of(&state);
+    golden("snapshot-networks-v1.bin", &bytes);
+    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+    run(&mut state, changes(1, 9));
+    testing::lease(&mut state, &member(), &node(1), AllocId(8));
+    testing::lease(&mut state, &member(), &node(2), AllocId(9));
+    testing::merge_tables(&mut read, &state, false);
+    assert!(read.networks().hosts().iter().eq(state.networks().hosts()));
+}

@@ -1,0 +1,79 @@
+//! Projects from templates, and previews in snapshots.
+
+use proptest::prelude::*;
+
+use super::golden::golden;
+use super::{bytes_of, run};
+use crate::budgets::AccountId;
+use crate::format::THIRD;
+use crate::limits::COPIED_VARIABLES_MAX;
+use crate::model::preview::PreviewSpec;
+use crate::model::source::{SourceId, SourceSpec};
+use crate::projects::ProjectChange;
+use crate::sources::{PreviewStep, SourceAction, SyncFence, SyncStep};
+use crate::testing;
+use crate::{Command, State, snapshot};
+
+pub(super) fn parent() -> SourceId {
+    SourceId::parse_relative(&Default::default(), "shop").unwrap()
+}
+
+pub(super) fn create_like() -> Command {
+    let (like, by) = (parent().project, "ann".into());
+    let change = ProjectChange::CreateLike { like, edit: Box::default(), inactive: false, by };
+    Command::ChangeProject { project: "copy".parse().unwrap(), change }
+}
+
+pub(super) fn changes(epoch: u64) -> Vec<Command> {
+    let step = |step| SourceAction::Step(SyncFence { term: 1, epoch }, SyncStep::Preview(step));
+    let previews = Some(PreviewSpec { limit: 1, ..PreviewSpec::default() });
+    let changed = [("pr/1".to_owned(), Some("c1".to_owned()))].into();
+    vec![
+        SourceAction::Put(SourceSpec { previews, ..SourceSpec::default() }.into()).on(&parent()),
+        step(PreviewStep::Branches { changed, error: None }).on(&parent()),
+        step(PreviewStep::Start("pr/1".into())).on(&parent()),
+        create_like(),
+    ]
+}
+
+pub(super) fn arb_change() -> impl Strategy<Value = Command> {
+    (1..20_u64, 0..4_usize).prop_map(|(epoch, which)| changes(epoch).remove(which))
+}
+
+#[test]
+fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
+    let mut state = State::default();
+    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    assert!(run(&mut state, changes(2)).iter().all(|one| one.reply.is_ok()));
+    let bytes = bytes_of(&state);
+    golden("snapshot-previews-v1.bin", &bytes);
+    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+    assert!(read.sources().all().eq(state.sources().all()));
+    let (own, _) = state.preview(&parent(), "pr/1").unwrap();
+    for exists in [true, false] {
+        testing::restore_project_rows(&mut read, &own.project, &state);
+        assert_eq!(read.sources().get(&own).is_some(), exists);
+        testing::remove_project_rows(&mut read, &own.project);
+    }
+}
+
+#[test]
+fn a_template_is_copied_whole_or_not_at_all() {
+    for (count, copied) in [(3, 3), (COPIED_VARIABLES_MAX + 1, 0)] {
+        let (mut state, name) = (State::default(), "copy".parse().unwrap());
+        run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+        let put = |number: usize| Command::PutVariable {
+            project: parent().project,
+            path: format!("k{number}").parse().unwrap(),
+            value: Vec::new(),
+            if_index: None,
+        };
+        run(&mut state, (0..count).map(put));
+        run(&mut state, [super::budgets::set(Some(5))]);
+        run(&mut state, [create_like()]);
+        assert_eq!(state.layers().of_project(&name).count(), copied);
+        assert_eq!(state.projects().get(&name).is_some(), copied > 0);
+        let is_copy = |id| matches!(id, AccountId::Project(project, _) if project == name);
+        assert_eq!(state.budgets().limited_projects().any(is_copy), copied > 0);
+    }
+}
