@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::{Cluster, LONG, wait_steadily, wait_until};
 
 fn sleeper(name: &str, more: &str) -> String {
     format!("job: {name}\ncommand: [sleep, \"1000\"]\nstop_grace: 1s\n{more}")
@@ -67,7 +67,7 @@ fn jobs_start_after_those_they_depend_on_and_stop_before_them() {
 
     // Everything stops in reverse: db goes on as long as web runs.
     cluster.orch(&["stop", "--all"]).ok().says(&["web is stopping\ndb is stopping"]);
-    wait_until("all to stop", LONG, || {
+    wait_steadily("all to stop", LONG, || {
         let running = |job: &str| {
             let rows = cluster.ps(job);
             rows.iter().filter(|row| row["state"] == "running").count()

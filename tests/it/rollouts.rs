@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Cluster, LONG, orch_with, processes_with, wait_until};
+use crate::support::{Cluster, LONG, orch_with, processes_with, wait_steadily, wait_until};
 
 const REPLICAS: usize = 6;
 
@@ -92,7 +92,7 @@ fn updated(rows: &[Value]) -> usize {
 
 #[track_caller]
 fn wait_half_way(cluster: &Cluster) {
-    let rows = wait_until("a replica of the new version", LONG, || {
+    let rows = wait_steadily("a replica of the new version", LONG, || {
         let rows = cluster.ps("web");
         if updated(&rows) > 0 { Ok(rows) } else { Err(format!("{rows:?}")) }
     });

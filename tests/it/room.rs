@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use crate::support::docker::{docker, require_image};
-use crate::support::{Cluster, LONG, SHORT, wait_until};
+use crate::support::{Cluster, LONG, SHORT, wait_steadily, wait_until};
 
 const PROCESS: [&str; 2] = ["--runtime", "process"];
 
@@ -137,7 +137,7 @@ fn work_moves_to_better_places_when_asked_to() {
             let moves = cluster.orch(&["rebalance", "--max-moves", "1", "-o", "json"]).ok().json();
             if moves.as_array().map(Vec::len) == Some(1) { Ok(()) } else { Err(moves.to_string()) }
         });
-        wait_until("the move", LONG, || {
+        wait_steadily("the move", LONG, || {
             let rows = cluster.ps("web");
             let up = rows.iter().filter(|row| row["health"] == "healthy").count();
             assert!(up >= 4, "its replacement comes first: {rows:?}");

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::support::zookeeper_client::Client;
-use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_steadily, wait_until};
 
 fn orch(cluster: &Cluster, line: &str) -> Output {
     cluster.orch(&line.split(' ').collect::<Vec<_>>())
@@ -174,7 +174,7 @@ fn a_flood_holds_up_nothing(cluster: &Cluster, zookeeper: SocketAddr) {
                 }
             });
         }
-        wait_until("the topic to overflow", LONG, || {
+        wait_steadily("the topic to overflow", LONG, || {
             let row = cluster.http("s1").get("/v1/topics/flood@noisy").ok().value();
             assert!(row["bytes"].as_u64().unwrap() <= 1 << 20, "{row}");
             if row["dropped"] == 0 { Err(row.to_string()) } else { Ok(()) }

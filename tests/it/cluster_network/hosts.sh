@@ -73,10 +73,11 @@ expect() {
   output=$(trap - ERR && "$@" 2>&1) || fail "line ${BASH_LINENO[0]}: $*" "$output"
 }
 eventually() {
-  local output end=$((SECONDS + TIMEOUT))
+  local output pause=1 end=$((SECONDS + TIMEOUT))
   until output=$(trap - ERR && "$@" 2>&1); do
     [ "$SECONDS" -lt "$end" ] || fail "line ${BASH_LINENO[0]}: timed out waiting for: $*" "$output"
-    sleep "${POLL_INTERVAL:-0.1}"
+    sleep "${POLL_INTERVAL:-0.$pause}"
+    [ "$pause" -ge 5 ] || pause=$((pause + 1))
   done
 }
 

@@ -35,4 +35,4 @@ pub use name_server::name_server;
 pub use namespace::Namespace;
 pub use process::{Process, kill_processes_under, kill_when, processes_with};
 pub use small_disk::SmallDisk;
-pub use wait::{LONG, SHORT, wait_until};
+pub use wait::{LONG, SHORT, wait_steadily, wait_until};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{LONG, wait_until};
+use super::{LONG, wait_steadily, wait_until};
 
 /// A running child. Killed when dropped.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ pub fn kill_when<T>(
     mut probe: impl FnMut() -> Result<T, String>,
 ) -> T {
     let pid = Pid::from_child(&child);
-    let found = wait_until(what, LONG, || {
+    let found = wait_steadily(what, LONG, || {
         let _ = kill_process(pid, Signal::CONT);
         std::thread::sleep(Duration::from_millis(20));
         let _ = kill_process(pid, Signal::STOP);

@@ -16,7 +16,7 @@ use super::migration::copy_files;
 use crate::support::zookeeper::{CLIENT_PORT, Options, ZooKeeper};
 use crate::support::zookeeper_client::{Client, mode};
 use crate::support::zookeeper_leader::{FakeLeader, SyncMode};
-use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_steadily, wait_until};
 
 pub(super) const S: i64 = 3 << 32 | 0x20;
 
@@ -140,7 +140,7 @@ fn a_mismatch_is_looked_into_and_only_a_difference_stops() {
     wait_until_following(&cluster, S);
     let wrong = |data: &[u8], count: u64| {
         leader.set("/app/a", data, Some(1));
-        wait_until("the mismatch to be seen", LONG, || {
+        wait_steadily("the mismatch to be seen", LONG, || {
             let row = status(&cluster);
             let seen = row["mismatches"] == count && !row["unverified_since"].is_null();
             seen.then_some(()).ok_or_else(|| row.to_string())
