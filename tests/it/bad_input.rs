@@ -204,7 +204,7 @@ fn an_image_that_does_not_exist_is_named_with_the_engines_message_and_tried_agai
     });
     let before = cluster.ps("ghost");
     wait_until("another try", LONG, || {
-        let rows = cluster.ps("ghost");
+        let rows = cluster.allocations("ghost")?;
         let log = cluster.log("n1");
         let tries = log.matches("127.0.0.1:1/no/such:image").count();
         let moved = rows != before || tries > 1;

@@ -124,8 +124,8 @@ fn the_jobs_of_chronos_run_after_each_other() {
 
     cluster.orch(&["runs", "start", "import"]).ok();
     wait_until("the report", LONG, || {
-        let runs = cluster.orch(&["runs", "report", "-o", "json"]).ok();
-        if runs.json()[0]["state"] == "succeeded" { Ok(()) } else { Err(runs.stdout) }
+        let runs = cluster.api().read("/v1/runs?job=report")?;
+        if runs["items"][0]["state"] == "succeeded" { Ok(()) } else { Err(runs.to_string()) }
     });
 }
 

@@ -69,10 +69,11 @@ fn jobs_start_after_those_they_depend_on_and_stop_before_them() {
     cluster.orch(&["stop", "--all"]).ok().says(&["web is stopping\ndb is stopping"]);
     wait_steadily("all to stop", LONG, || {
         let running = |job: &str| {
-            let rows = cluster.ps(job);
-            rows.iter().filter(|row| row["state"] == "running").count()
+            let rows = cluster.allocations(job);
+            rows.map(|rows| rows.iter().filter(|row| row["state"] == "running").count())
         };
-        let (web, db) = (running("web"), running("db"));
+        let db = running("db")?;
+        let web = running("web")?;
         assert!(web == 0 || db == 1, "db stopped while {web} replicas of web run");
         if db == 0 { Ok(()) } else { Err(format!("{web} {db}")) }
     });
@@ -92,7 +93,7 @@ fn a_job_runs_on_the_nodes_of_the_one_that_it_is_placed_with() {
     assert_eq!(node("cache"), "n3");
     cluster.run(&sleeper("db", "replicas: 1\nplacement: { require: [\"node.name == n1\"] }\n"));
     wait_until("cache to follow db", LONG, || {
-        let rows = cluster.ps("cache");
+        let rows = cluster.allocations("cache")?;
         let runs = |row: &Value| row["state"] == "running";
         let there = rows.iter().filter(|row| runs(row)).all(|row| row["node"] == "n1");
         if there && rows.iter().any(runs) { Ok(()) } else { Err(format!("{rows:?}")) }

@@ -80,7 +80,7 @@ fn a_canary_waits_until_it_is_promoted() {
     cluster.orch(&["run", "-d", &third]).ok();
     cluster.orch(&["deploy", "abort", "web"]).ok().says(&["aborted by a user"]);
     wait_until("all to be well again", LONG, || {
-        let status = cluster.orch(&["status", "web", "-o", "json"]).ok().json();
+        let status = cluster.api().read("/v1/jobs/web")?;
         if status["state"] == "running" { Ok(()) } else { Err(status.to_string()) }
     });
 }
@@ -92,10 +92,11 @@ fn a_restart_replaces_every_copy_and_waiting_verbs_wait() {
     let ids = || -> Vec<_> { cluster.ps("web").iter().map(|row| row["id"].clone()).collect() };
     let before = ids();
     cluster.orch(&["restart", "web"]).ok().says(&["web version 2 is up: 2 of 2 running"]);
-    let after = wait_until("the old ones to be gone", LONG, || {
-        let after = ids();
-        if after.len() == 2 { Ok(after) } else { Err(format!("{after:?}")) }
+    wait_until("the old ones to be gone", LONG, || {
+        let rows = cluster.allocations("web")?;
+        if rows.len() == 2 { Ok(()) } else { Err(format!("{rows:?}")) }
     });
+    let after = ids();
     assert!(after.iter().all(|id| !before.contains(id)), "{before:?} {after:?}");
     cluster.orch(&["scale", "web=3", "--wait"]).ok().says(&["web version 3 is up: 3 of 3"]);
     let endpoints = cluster.orch(&["endpoints", "web", "--port", "http"]).ok();

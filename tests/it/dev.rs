@@ -118,7 +118,7 @@ fn with_a_data_dir_work_runs_on_and_is_found_again() {
     assert!(crate::support::docker::runs(&before), "it ended with dev");
     let dev = Dev::start(address, &flags);
     wait_until("it to be adopted", LONG, || {
-        let rows = dev.orch(&["ps", "long", "-o", "json"]).ok().json();
+        let rows = Http::new(&dev.api).read("/v1/allocations?job=long")?["items"].take();
         if rows[0]["state"] == "running" { Ok(()) } else { Err(rows.to_string()) }
     });
     assert_eq!(id(&dev), before);

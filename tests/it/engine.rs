@@ -103,7 +103,7 @@ fn an_engine_that_restarts_gets_its_work_back() {
     engine.down();
     wait_until("the agent to notice", LONG, || {
         let output = cluster.orch(&["node", "status", "n1"]);
-        let rows = cluster.ps("steady");
+        let rows = cluster.allocations("steady")?;
         let noticed = output.code == 0
             && (!output.stdout.contains("healthy")
                 || rows.iter().any(|r| r["health"] != "healthy"));

@@ -65,15 +65,15 @@ fn workflow(name: &str) -> String {
     lines.collect()
 }
 
-/// Waits until a step of a run is in a state; returns its row.
+/// Waits until a step of a workflow's last run is in a state; returns its row.
 #[track_caller]
-fn wait_for_step(cluster: &Cluster, run: &str, step: &str, state: &str) -> Value {
-    wait_until(&format!("{step} of {run} to be {state}"), LONG, || {
-        let status = cluster.orch(&["runs", "status", run, "-o", "json"]).ok();
-        let found = status.json();
+fn wait_for_step(cluster: &Cluster, job: &str, step: &str, state: &str) -> Value {
+    wait_until(&format!("{step} of {job} to be {state}"), LONG, || {
+        let last = cluster.api().read(&format!("/v1/runs?job={job}&limit=1"))?;
+        let found = cluster.api().read(&format!("/v1/runs/{job}.{}", last["items"][0]["run"]))?;
         let rows = found["tree"].as_array().unwrap();
         let row = rows.iter().find(|row| row["step"] == step).expect("the step");
-        if row["state"] == state { Ok(row.clone()) } else { Err(status.stdout) }
+        if row["state"] == state { Ok(row.clone()) } else { Err(found.to_string()) }
     })
 }
 
@@ -150,8 +150,8 @@ fn a_release_waits_for_approval_and_comes_back_if_it_is_not_healthy() {
             cluster.orch(&approve).ok();
         }
         wait_until(&format!("the release of {version} to be {state}"), LONG, || {
-            let status = cluster.orch(&["runs", "status", "health-release", "-o", "json"]).ok();
-            if status.json()["state"] == state { Ok(()) } else { Err(status.stdout) }
+            let last = cluster.api().read("/v1/runs?job=health-release&limit=1")?;
+            if last["items"][0]["state"] == state { Ok(()) } else { Err(last.to_string()) }
         });
         ["records", "portal"].map(|job| page(&cluster, job, "/version").trim().to_owned())
     };

@@ -251,14 +251,14 @@ fn all_checks_of_a_task_must_pass() {
         flag.display()
     ));
     wait_until("the second check to fail", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let message = rows.first().map(|row| row["message"].to_string()).unwrap_or_default();
         if message.contains("test -e") { Ok(()) } else { Err(format!("{rows:?}")) }
     });
     assert_eq!(cluster.ps("web")[0]["ready"], false);
     fs::write(&flag, "").unwrap();
     wait_until("both to pass", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         if rows[0]["ready"] == true { Ok(()) } else { Err(format!("{rows:?}")) }
     });
 }

@@ -98,7 +98,7 @@ fn a_service_from_plan_to_purge() {
     cluster.orch(&["plan", &next]).ok().says(&["command"]);
     cluster.orch(&["run", &next]).ok();
     let rows = wait_until("both pages to be new", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let new: Vec<Value> = rows
             .iter()
             .filter(|row| row["state"] == "running" && row["version"] == 2)
@@ -133,9 +133,10 @@ fn a_service_from_plan_to_purge() {
     assert_eq!((&status["running"], &status["desired"]), (&json!(0), &json!(0)), "{status}");
     cluster.orch(&["stop", "web", "--purge"]).ok();
     wait_until("it to be forgotten", SHORT, || {
-        let output = cluster.orch(&["status", "web"]);
-        if output.code == 3 { Ok(()) } else { Err(output.to_string()) }
+        let reply = cluster.api().try_get("/v1/jobs/web")?;
+        if reply.status == 404 { Ok(()) } else { Err(reply.text()) }
     });
+    cluster.orch(&["status", "web"]).code(3);
 }
 
 #[test]
@@ -292,7 +293,7 @@ fn placement_rules_are_kept_and_a_drain_moves_work_away() {
     cluster.wait_healthy("free", 2);
     cluster.orch(&["node", "drain", "n1"]).ok();
     wait_until("n1 to be empty of what can go elsewhere", LONG, || {
-        let rows = cluster.ps("free");
+        let rows = cluster.allocations("free")?;
         let there = rows.iter().filter(|r| r["state"] == "running" && r["node"] == "n3").count();
         if there == 2 { Ok(()) } else { Err(format!("{rows:?}")) }
     });
@@ -377,10 +378,12 @@ fn an_interrupted_run_leaves_the_job_going() {
     let mut run =
         crate::support::Process::start("run", &mut command, &cluster.path().join("run.log"));
     wait_until("it to run", LONG, || {
-        let output = cluster.orch(&["ps", "late", "-o", "json"]);
-        let runs = output.code == 0
-            && output.json().as_array().unwrap().iter().any(|row| row["state"] == "running");
-        if runs { Ok(()) } else { Err(output.to_string()) }
+        let rows = cluster.allocations("late")?;
+        if rows.iter().any(|row| row["state"] == "running") {
+            Ok(())
+        } else {
+            Err(format!("{rows:?}"))
+        }
     });
     assert!(run.is_running(), "it ended before the job was up: {}", run.log());
     run.signal(rustix::process::Signal::INT);

@@ -13,7 +13,8 @@ use crate::support::{Cluster, LONG, LoopbackAddress, SHORT, wait_until};
 #[test]
 fn a_server_joins_as_learner_and_becomes_voter_by_itself() {
     let mut cluster = Cluster::start(1);
-    let s1 = cluster.server_rows("s1").unwrap();
+    let s1 = cluster.orch_at("s1", &["server", "ls", "-o", "json"]).ok().json();
+    let s1 = s1.as_array().unwrap();
     assert_eq!((s1.len(), &s1[0]["role"]), (1, &json!("leader")));
     cluster.http("s1").json("PUT", "/v1/variables/before", &json!("joining")).ok();
     cluster.server("s2", &[]);

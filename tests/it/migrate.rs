@@ -218,7 +218,7 @@ fn containers_are_taken_over_where_they_run() {
     // One that ends is replaced by a container of orch's own, and removed.
     docker(&["kill", &one.0]).unwrap();
     let replaced = wait_until("a replacement", LONG, || {
-        let rows = cluster.ps("shop-web");
+        let rows = cluster.allocations("shop-web")?;
         let id = rows[0]["container_id"].as_str().unwrap_or_default().to_owned();
         let good = id != one.0 && rows[0]["state"] == "running" && rows[0]["health"] == "healthy";
         if good { Ok(id) } else { Err(format!("{rows:?}")) }

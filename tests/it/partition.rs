@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::support::{
-    LONG, Namespace, Output, Process, SHORT, kill_processes_under, processes_with, wait_until,
+    Http, LONG, Namespace, Output, Process, SHORT, kill_processes_under, processes_with, wait_until,
 };
 
 const NODE_TIMEOUT: &str = "5s";
@@ -16,6 +16,8 @@ const EDGE: &str = "10.0.0.2";
 
 /// A server and node `near` on one side, node `far` on the other.
 struct Split {
+    /// A client on the server's side.
+    api: Http,
     core: Namespace,
     edge: Namespace,
     // Dropped before the namespaces, and before their files.
@@ -47,14 +49,15 @@ impl Split {
         }
         let directory = tempfile::Builder::new().prefix("orch-it-").tempdir().unwrap();
         let mark = format!("{}{:03}", 10_000_000 + std::process::id(), number(core.name()));
-        let mut split = Self { core, edge, processes: Vec::new(), directory, mark };
+        let api = Http::new(format!("{CORE}:7400")).within(&core);
+        let mut split = Self { api, core, edge, processes: Vec::new(), directory, mark };
         let (api, rpc) = (format!("{CORE}:7400"), format!("{CORE}:7401"));
         split.spawn(
             true,
             "server",
             &["server", "--api-addr", &api, "--rpc-addr", &rpc, "--node-timeout", NODE_TIMEOUT],
         );
-        wait_until("the server to answer", SHORT, || split.nodes().map(|_| ()));
+        wait_until("the server to answer", SHORT, || split.api.list("/v1/nodes"));
         split.agent(false, "far", EDGE);
         split
     }
@@ -89,18 +92,10 @@ impl Split {
         Output::of(arguments, command.output().unwrap())
     }
 
-    fn nodes(&self) -> Result<Vec<Value>, String> {
-        let output = self.orch(&["node", "ls", "-o", "json"]);
-        if output.code != 0 {
-            return Err(output.to_string());
-        }
-        Ok(output.json().as_array().cloned().unwrap_or_default())
-    }
-
     #[track_caller]
     fn wait_for_node(&self, name: &str, state: &str) {
         wait_until(&format!("node {name} to be {state}"), LONG, || {
-            let nodes = self.nodes()?;
+            let nodes = self.api.list("/v1/nodes")?;
             let found = nodes.iter().any(|node| node["name"] == name && node["state"] == state);
             if found { Ok(()) } else { Err(format!("{nodes:?}")) }
         });
@@ -131,13 +126,9 @@ impl Split {
         })
     }
 
-    /// Rows of `orch ps`.
+    /// The allocations of the job.
     fn rows(&self) -> Vec<Value> {
-        let output = self.orch(&["ps", "web", "-o", "json"]);
-        match output.code {
-            0 => output.json().as_array().cloned().unwrap_or_default(),
-            _ => Vec::new(),
-        }
+        self.api.list("/v1/allocations?job=web").unwrap_or_default()
     }
 
     /// Those that take traffic.

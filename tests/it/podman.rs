@@ -93,7 +93,7 @@ fn podman_does_what_the_docker_engine_does() {
     let id = rows[0]["container_id"].as_str().unwrap().to_owned();
     podman.call(&["kill", &id]);
     wait_until("it to be started again", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let back = rows.iter().any(|row| row["restarts"] == 1 && row["health"] == "healthy");
         if back { Ok(()) } else { Err(format!("{rows:?}")) }
     });

@@ -40,12 +40,13 @@ fn a_matrix_grows_a_pool_from_1_to_8_and_it_shrinks_with_no_step_lost() {
                     }
                 }
             }
-            let pool = orch(cluster, "pool status workers -o json").ok().json();
+            let pool = cluster.api().read("/v1/pools/workers")?;
             let is_done = pool["state"] == "steady" && pool["wanted"] == size;
             if is_done { Ok(()) } else { Err(pool.to_string()) }
         });
     };
     provide_until(&mut cluster, 1);
+    assert_eq!(orch(&cluster, "pool status workers -o json").ok().json()["wanted"], 1);
 
     // Each cell fills a node, and runs until its file exists.
     let dir = cluster.path().display().to_string();

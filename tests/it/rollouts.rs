@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Cluster, LONG, orch_with, processes_with, wait_steadily, wait_until};
+use crate::support::{Cluster, LONG, processes_with, wait_steadily, wait_until};
 
 const REPLICAS: usize = 6;
 
@@ -36,12 +36,7 @@ struct Watch {
 
 impl Watch {
     fn start(cluster: &Cluster, mark: &str) -> Self {
-        let servers: Vec<String> = cluster
-            .servers()
-            .iter()
-            .map(|server| format!("http://{}", cluster.api_address(server)))
-            .collect();
-        let servers = servers.join(",");
+        let servers: Vec<_> = cluster.servers().iter().map(|server| cluster.http(server)).collect();
         let mark = mark.to_owned();
         let mut watch = Self {
             stop: Arc::default(),
@@ -51,9 +46,7 @@ impl Watch {
         };
         watch.thread(move || Some(processes_with(&["sleep", &mark]).len()));
         watch.thread(move || {
-            let output = orch_with(&[("ORCH_ADDR", &servers)], &["ps", "web", "-o", "json"], b"");
-            let rows = (output.code == 0).then(|| output.json())?;
-            let rows = rows.as_array()?;
+            let rows = servers.iter().find_map(|http| http.list("/v1/allocations?job=web").ok())?;
             let ready = rows.iter().filter(|row| row["ready"] == true && row["state"] == "running");
             Some(ready.map(|row| row["index"].as_u64()).collect::<BTreeSet<_>>().len())
         });
@@ -93,7 +86,7 @@ fn updated(rows: &[Value]) -> usize {
 #[track_caller]
 fn wait_half_way(cluster: &Cluster) {
     let rows = wait_steadily("a replica of the new version", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         if updated(&rows) > 0 { Ok(rows) } else { Err(format!("{rows:?}")) }
     });
     assert!(updated(&rows) < REPLICAS, "it is over already: {rows:?}");
@@ -103,11 +96,7 @@ fn wait_half_way(cluster: &Cluster) {
 #[track_caller]
 fn wait_done(cluster: &Cluster, mark: &str) {
     wait_until("the rollout to end", LONG, || {
-        let output = cluster.orch(&["ps", "web", "-o", "json"]);
-        if output.code != 0 {
-            return Err(output.to_string());
-        }
-        let rows = output.json().as_array().cloned().unwrap_or_default();
+        let rows = cluster.allocations("web")?;
         let processes = processes_with(&["sleep", mark]).len();
         if updated(&rows) == REPLICAS && rows.len() == REPLICAS && processes == REPLICAS {
             Ok(())

@@ -27,13 +27,9 @@ fn quick_cluster() -> Cluster {
     cluster
 }
 
-fn node_state(cluster: &Cluster, node: &str) -> Value {
-    cluster.orch(&["node", "status", node, "-o", "json"]).ok().json()
-}
-
 fn wait_for_state(cluster: &Cluster, node: &str, state: &str) -> Value {
     wait_until(&format!("{node} to be {state}"), SHORT, || {
-        let row = node_state(cluster, node);
+        let row = cluster.api().read(&format!("/v1/nodes/{node}"))?;
         if row["state"] == state { Ok(row) } else { Err(format!("{row}")) }
     })
 }
@@ -138,14 +134,14 @@ fn work_moves_to_better_places_when_asked_to() {
             if moves.as_array().map(Vec::len) == Some(1) { Ok(()) } else { Err(moves.to_string()) }
         });
         wait_steadily("the move", LONG, || {
-            let rows = cluster.ps("web");
+            let rows = cluster.allocations("web")?;
             let up = rows.iter().filter(|row| row["health"] == "healthy").count();
             assert!(up >= 4, "its replacement comes first: {rows:?}");
             let arrived = on(&rows, "n2") == moved && rows.len() == 4;
             if arrived { Ok(()) } else { Err(format!("{rows:?}")) }
         });
         wait_until("calm", SHORT, || {
-            let rows = cluster.ps("web");
+            let rows = cluster.allocations("web")?;
             let calm = rows.iter().all(|row| row["state"] == "running") && rows.len() == 4;
             if calm { Ok(()) } else { Err(format!("{rows:?}")) }
         });
@@ -162,7 +158,7 @@ fn work_moves_by_itself_where_that_is_switched_on() {
     cluster.run(&idle("web", 4, "0.1", ""));
     cluster.agent("n2", &PROCESS);
     wait_until("an even share", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         if on(&rows, "n1") == 2 && on(&rows, "n2") == 2 { Ok(()) } else { Err(format!("{rows:?}")) }
     });
 }
@@ -175,10 +171,14 @@ fn a_node_that_comes_and_goes_is_on_probation() {
         cluster.kill("n1");
         wait_for_state(&cluster, "n1", "lost");
         cluster.spawn("n1");
-        wait_until("n1 to be back", SHORT, || match &node_state(&cluster, "n1")["state"] {
-            state if state == "lost" => Err("it is lost".to_owned()),
-            _ => Ok(()),
-        });
+        wait_until(
+            "n1 to be back",
+            SHORT,
+            || match &cluster.api().read("/v1/nodes/n1")?["state"] {
+                state if state == "lost" => Err("it is lost".to_owned()),
+                _ => Ok(()),
+            },
+        );
     }
     let row = wait_for_state(&cluster, "n1", "probation");
     assert!(row["probation_until"].is_string(), "{row}");

@@ -32,7 +32,7 @@ fn simulated_nodes_take_ordinary_jobs_and_never_mix_with_real_ones() {
                resources: { gpu: 1 }\n";
     cluster.submit(sum).ok();
     wait_until("the runs to complete", LONG, || {
-        let rows = cluster.orch(&["ps", "sum", "--all", "-o", "json"]).ok().json();
+        let rows = cluster.api().read("/v1/allocations?job=sum&all=true")?["items"].take();
         let complete = rows.as_array().unwrap().iter().filter(|row| row["state"] == "complete");
         if complete.count() == 3 { Ok(()) } else { Err(rows.to_string()) }
     });

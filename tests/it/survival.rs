@@ -118,7 +118,7 @@ fn a_container_killed_from_outside_is_back() {
     });
     println!("from docker kill to a running container: {:?}", killed.elapsed());
     let after = wait_until("the restart to be counted", SHORT, || {
-        let rows = cluster.ps("counter");
+        let rows = cluster.allocations("counter")?;
         let row = rows.iter().find(|row| row["state"] == "running").ok_or("none runs")?;
         if row["restarts"] == 1 { Ok(row.clone()) } else { Err(row.to_string()) }
     });
@@ -139,7 +139,7 @@ fn a_lost_host_that_returns_keeps_its_work_and_the_replacements_end() {
     cluster.wait_for_node("n1", "lost");
     println!("from the host's end to its node being lost: {:?}", gone.elapsed());
     wait_until("both to run on the other node", LONG, || {
-        let rows = cluster.ps("counter");
+        let rows = cluster.allocations("counter")?;
         let there =
             rows.iter().filter(|row| row["state"] == "running" && row["node"] == "n2").count();
         if there == 2 { Ok(()) } else { Err(format!("{rows:?}")) }

@@ -269,14 +269,10 @@ fn allocations(cluster: &Cluster, node: Option<&str>) -> BTreeSet<String> {
 #[track_caller]
 fn wait_ready(cluster: &Cluster, without: Option<&str>) {
     wait_until("four ready replicas", LONG, || {
-        let output = cluster.orch(&["endpoints", "web", "-o", "json"]);
-        if output.code != 0 {
-            return Err(output.to_string());
-        }
-        let list = output.json();
+        let list = cluster.api().read("/v1/jobs/web/endpoints")?;
         let rows = list["endpoints"].as_array().ok_or("no list")?;
         let elsewhere = rows.iter().all(|row| without.is_none_or(|node| row["node"] != node));
-        if rows.len() == 4 && elsewhere { Ok(()) } else { Err(output.stdout) }
+        if rows.len() == 4 && elsewhere { Ok(()) } else { Err(list.to_string()) }
     });
 }
 
@@ -306,7 +302,7 @@ fn callers_lose_nothing_through_rollouts_and_drain_and_only_the_victims_calls_in
     let id = victim["id"].as_str().unwrap().to_owned();
     docker(&["kill", victim["container_id"].as_str().unwrap()]).unwrap();
     wait_until("the container to be restarted", SHORT, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let hit = rows.iter().any(|row| row["id"] == id && row["restarts"] == 1);
         if hit { Ok(()) } else { Err(format!("{rows:?}")) }
     });

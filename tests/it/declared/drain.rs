@@ -45,7 +45,7 @@ fn a_worker_exits_only_when_its_work_has_moved_or_finished() {
     cluster.submit(&format!("job: sum\nretries: 0\ncommand: [sh, -c, \"{script}\"]\n")).ok();
     let wait_for_replica = |cluster: &Cluster, job: &str, node: &str| {
         wait_until(&format!("{job} to run on {node}"), SHORT, || {
-            let rows = cluster.ps(job);
+            let rows = cluster.allocations(job)?;
             let runs = rows.iter().any(|row| row["node"] == node && row["state"] == "running");
             if runs { Ok(()) } else { Err(format!("{rows:?}")) }
         });

@@ -138,10 +138,9 @@ impl World {
 
     /// Nodes on which a job runs, as far as anybody knows.
     fn places(&self, job: &str) -> Vec<String> {
-        let output = self.servers.orch(0, &["ps", job, "-o", "json"]);
-        let rows = if output.code == 0 { output.json() } else { Value::Null };
+        let page = self.servers.json(0, &format!("/v1/allocations?job={job}")).unwrap_or_default();
         let running = |row: &&Value| row["state"] == "running";
-        let rows = rows.as_array().cloned().unwrap_or_default();
+        let rows = page["items"].as_array().cloned().unwrap_or_default();
         rows.iter().filter(running).map(|row| row["node"].as_str().unwrap().to_owned()).collect()
     }
 

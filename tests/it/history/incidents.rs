@@ -26,7 +26,7 @@ command:
         require_image()
     ));
     let status = wait_until("the third start and its first scrape", LONG, || {
-        let status = cluster.orch(&["status", "billing", "-o", "json"]).ok().json();
+        let status = cluster.api().read("/v1/jobs/billing")?;
         let is_there = status["restarts"] == 2
             && status["state"] == "running"
             && status["warnings"].is_array();

@@ -39,9 +39,10 @@ fn output_outlives_containers_and_jobs() {
     assert_eq!((all.len(), all.last().map(String::as_str)), (4, Some("second")), "{all:?}");
     cluster.orch(&["stop", "web", "--purge"]).ok();
     wait_until("the job to be deleted", LONG, || {
-        let status = cluster.orch(&["status", "web"]);
-        if status.code == 3 { Ok(()) } else { Err(status.to_string()) }
+        let reply = cluster.api().try_get("/v1/jobs/web")?;
+        if reply.status == 404 { Ok(()) } else { Err(reply.text()) }
     });
+    cluster.orch(&["status", "web"]).code(3);
     wait_until("its output to be read all the same", LONG, || {
         let output = cluster.orch(&["logs", "web", "--since", "1h"]);
         if output.stdout.lines().count() == 4 { Ok(()) } else { Err(output.to_string()) }

@@ -47,8 +47,7 @@ fn what_is_used_is_known_on_every_server() {
         let node = &rows(server, &[])["nodes"][0];
         assert!(node["usage"]["memory_used"].as_u64().unwrap() > 0, "{node}");
         wait_until("the node's status to tell it too", LONG, || {
-            let status = cluster.orch_at(server, &["node", "status", "n1", "-o", "json"]).ok();
-            let status = status.json();
+            let status = cluster.http(server).read("/v1/nodes/n1")?;
             let used = status["usage"]["memory_used"].as_u64().is_some_and(|used| used > 0);
             let reported = used && status["last_heard"].is_string();
             if reported { Ok(()) } else { Err(status.to_string()) }
@@ -82,7 +81,7 @@ fn a_node_that_is_silent_is_suspect_before_it_is_lost() {
     cluster.process("n1").signal(Signal::STOP);
     for server in ["s1", "s2"] {
         wait_until("it to be suspect", LONG, || {
-            let rows = cluster.orch_at(server, &["node", "ls", "-o", "json"]).ok().json();
+            let rows = cluster.http(server).list("/v1/nodes")?;
             let row = &rows[0];
             if row["state"] == "suspect"
                 && row["reason"].as_str().unwrap().contains("no heartbeat for")

@@ -18,7 +18,7 @@ fn expose(cluster: &Cluster, hosts: &str) {
 /// Waits until the rows of `orch certificate ls` have these values in a field.
 fn wait_for_rows(cluster: &Cluster, field: &str, expected: &str) {
     wait_until(expected, SHORT, || {
-        let rows = cluster.orch(&["certificate", "ls", "-o", "json"]).ok().json();
+        let rows = cluster.api().read("/v1/certificates")?["items"].take();
         let found: Vec<_> =
             rows.as_array().unwrap().iter().filter_map(|row| row[field].as_str()).collect();
         if found.join(" ") == expected { Ok(()) } else { Err(rows.to_string()) }

@@ -111,7 +111,7 @@ const EXPOSED: &str = "expose: { http: { host: web.example } }\nupdate: { max_pa
 #[track_caller]
 fn wait_ready(cluster: &Cluster, without: Option<&str>) {
     wait_until("four ready replicas", LONG, || {
-        let list = cluster.orch(&["endpoints", "web", "-o", "json"]).ok().json();
+        let list = cluster.api().read("/v1/jobs/web/endpoints")?;
         let rows = list["endpoints"].as_array().cloned().unwrap_or_default();
         let elsewhere = rows.iter().all(|row| without.is_none_or(|node| row["node"] != node));
         if rows.len() == 4 && elsewhere { Ok(()) } else { Err(list.to_string()) }
@@ -159,7 +159,7 @@ fn callers_of_proxies_lose_nothing_but_what_a_victim_had() {
     let pid = handle.as_str().unwrap().strip_prefix("pid:").unwrap().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     wait_until("the replica to run again", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let is_restarted = |row: &serde_json::Value| {
             row["id"] == victim["id"] && row["state"] == "running" && row["container_id"] != *handle
         };

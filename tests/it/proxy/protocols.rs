@@ -223,6 +223,8 @@ fn an_agent_and_a_server_can_be_proxies_too() {
     // A port that another program has is told, and the others work.
     let taken = std::net::TcpListener::bind(agent.port(12_346)).unwrap();
     cluster.run(&super::web(1, 1, "expose: { http: { host: web.example, port: 12346 } }"));
+    let proxies = cluster.orch(&["proxy", "status", "-o", "json"]).ok().json();
+    assert!(proxies.as_array().unwrap().iter().any(|row| row["name"] == "n1"), "{proxies}");
     wait_until("the port to be named", SHORT, || {
         let output = cluster.orch(&["proxy", "status"]).ok();
         if output.stdout.contains("n1: port 12346 (default/web:http) is not open: another program")

@@ -14,7 +14,7 @@ fn a_running_cluster_becomes_secure_server_by_server_then_agent_by_agent() {
         cluster.submit(&format!("job: db\nproject: {project}\n{keys}\n"));
     }
     let started = wait_until("web to run", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         match rows.iter().find(|row| row["state"] == "running") {
             Some(row) => Ok(row["id"].clone()),
             None => Err(format!("{rows:?}")),

@@ -182,7 +182,7 @@ fn a_revoked_node_is_out_at_once_and_its_work_moves() {
     cluster.agent("n1", &["--runtime", "process"]);
     cluster.submit("job: web\ncommand: sleep 600\nreplicas: 1\n");
     wait_until("web to run", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let runs = rows.iter().any(|row| row["state"] == "running" && row["node"] == "n1");
         if runs { Ok(()) } else { Err(format!("{rows:?}")) }
     });
@@ -190,7 +190,7 @@ fn a_revoked_node_is_out_at_once_and_its_work_moves() {
     cluster.http("s1").json("POST", "/v1/nodes/n1/revoke", &json!({})).ok();
     cluster.wait_for_node("n1", "lost");
     wait_until("web to run elsewhere", LONG, || {
-        let rows = cluster.ps("web");
+        let rows = cluster.allocations("web")?;
         let runs = rows.iter().any(|row| row["state"] == "running" && row["node"] == "n2");
         if runs { Ok(()) } else { Err(format!("{rows:?}")) }
     });

@@ -201,14 +201,8 @@ impl Cluster {
     #[track_caller]
     pub fn wait_for_proxy(&self, name: &str) -> Value {
         wait_until(&format!("proxy {name} to report"), SHORT, || {
-            let output = self.orch(&["proxy", "status", "-o", "json"]);
-            if output.code != 0 {
-                return Err(output.to_string());
-            }
-            let rows = output.json();
-            let rows = rows.as_array().ok_or("no list")?;
-            let own = rows.iter().find(|row| row["name"] == name).cloned();
-            own.ok_or_else(|| output.to_string())
+            let rows = self.api().list("/v1/proxies")?;
+            rows.iter().find(|row| row["name"] == name).cloned().ok_or_else(|| format!("{rows:?}"))
         })
     }
 
@@ -381,6 +375,13 @@ impl Cluster {
         }
     }
 
+    /// A client of the first server that runs. Waits poll with it, since each start of the command
+    /// line costs far more CPU time.
+    #[track_caller]
+    pub fn api(&self) -> Http {
+        self.http(self.running_servers().first().expect("a server runs"))
+    }
+
     fn is_secure(&self, name: &str) -> bool {
         !self.member(name).arguments.iter().any(|argument| argument == "--insecure")
     }
@@ -469,23 +470,26 @@ impl Cluster {
         self.orch(&["ps", job, "-o", "json"]).ok().json().as_array().expect("an array").clone()
     }
 
+    /// The same rows from the API, for a probe. `job` is `NAME` or `PROJECT/NAME`.
+    pub fn allocations(&self, job: &str) -> Result<Vec<Value>, String> {
+        let (project, job) = job.split_once('/').unwrap_or(("default", job));
+        self.api().list(&format!("/v1/allocations?project={project}&job={job}&limit=1000"))
+    }
+
     /// Waits until exactly `count` allocations of a job run and are healthy; returns their rows in
     /// the order of their indexes.
     #[track_caller]
     pub fn wait_healthy(&self, job: &str, count: usize) -> Vec<Value> {
         wait_until(&format!("{count} healthy allocations of {job}"), LONG, || {
-            let output = self.orch(&["ps", job, "-o", "json"]);
-            if output.code != 0 {
-                return Err(output.to_string());
-            }
-            let mut rows: Vec<Value> = output.json().as_array().expect("an array").clone();
+            let all = self.allocations(job)?;
+            let mut rows = all.clone();
             rows.retain(|row| row["state"] == "running" && row["health"] == "healthy");
             rows.sort_by_key(|row| row["index"].as_u64());
-            if rows.len() == count { Ok(rows) } else { Err(output.stdout) }
+            if rows.len() == count { Ok(rows) } else { Err(format!("{:#}", json!(all))) }
         })
     }
 
-    /// The row of `orch server ls` of the leader.
+    /// The name of the leader.
     #[track_caller]
     pub fn leader(&self) -> String {
         wait_until("a leader", SHORT, || {
@@ -499,13 +503,9 @@ impl Cluster {
         })
     }
 
-    /// Rows of `orch server ls -o json` as one server reports them.
+    /// The servers, as one of them reports them.
     pub fn server_rows(&self, server: &str) -> Result<Vec<Value>, String> {
-        let output = self.orch_at(server, &["server", "ls", "-o", "json"]);
-        if output.code != 0 {
-            return Err(output.to_string());
-        }
-        Ok(output.json().as_array().cloned().unwrap_or_default())
+        self.http(server).list("/v1/servers")
     }
 
     /// Waits until there are that many voters, all reachable, with one leader.
@@ -554,12 +554,7 @@ impl Cluster {
     #[track_caller]
     pub fn wait_for_node(&self, name: &str, state: &str) {
         wait_until(&format!("node {name} to be {state}"), LONG, || {
-            let output = self.orch(&["node", "ls", "-o", "json"]);
-            if output.code != 0 {
-                return Err(output.to_string());
-            }
-            let nodes = output.json();
-            let nodes = nodes.as_array().ok_or("no array")?;
+            let nodes = self.api().list("/v1/nodes?limit=1000")?;
             match nodes.iter().find(|node| node["name"] == name) {
                 Some(node) if node["state"] == state => Ok(()),
                 Some(node) => Err(format!("it is {}: {}", node["state"], node["reason"])),

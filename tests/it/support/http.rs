@@ -6,9 +6,13 @@ use std::time::Duration;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::Value;
+use tokio::runtime::Runtime;
 
-static RUNTIME: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
+use super::Namespace;
+
+static RUNTIME: LazyLock<Arc<Runtime>> = LazyLock::new(|| {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    Arc::new(builder.worker_threads(2).enable_all().build().unwrap())
 });
 
 /// A client of the API at one address.
@@ -22,6 +26,8 @@ pub struct Http {
     tls: Option<rustls::ClientConfig>,
     /// The secret of an API token.
     token: Option<String>,
+    /// Its threads make the connections.
+    runtime: Arc<Runtime>,
 }
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -90,12 +96,17 @@ impl Http {
         // Fails if it is installed already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = client(&authorities, None, TIMEOUT);
-        Self { base, client, authorities, tls: None, token }
+        Self { base, client, authorities, tls: None, token, runtime: RUNTIME.clone() }
     }
 
     /// The same with other settings of TLS.
     pub fn with_tls(self, tls: rustls::ClientConfig) -> Self {
         Self { tls: Some(tls), ..self }.timeout(TIMEOUT)
+    }
+
+    /// The same, connecting from within a network namespace.
+    pub fn within(self, namespace: &Namespace) -> Self {
+        Self { runtime: Arc::new(namespace.runtime()), ..self }
     }
 
     /// The same with another token, or none.
@@ -125,17 +136,33 @@ impl Http {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        RUNTIME.block_on(async {
+        let exchange = self.runtime.spawn(async {
             let response = request.send().await.map_err(|error| format!("{error:?}"))?;
             let (status, headers) = (response.status().as_u16(), response.headers().clone());
             let body = response.bytes().await.map_err(|error| format!("{error:?}"))?.to_vec();
             Ok(Reply { status, headers, body })
-        })
+        });
+        // Unlike tokio's, this `block_on` may be called in an async test.
+        futures::executor::block_on(exchange).unwrap()
     }
 
     /// GET. `Err` if there was no answer.
     pub fn try_get(&self, path: &str) -> Result<Reply, String> {
         self.send("GET", path, &[], Vec::new())
+    }
+
+    /// GET of JSON, for a probe. `Err` unless the status is 200.
+    pub fn read(&self, path: &str) -> Result<Value, String> {
+        let reply = self.try_get(path)?;
+        if reply.status != 200 {
+            return Err(format!("GET {path}: status {}: {}", reply.status, reply.text()));
+        }
+        Ok(reply.value())
+    }
+
+    /// The same for the items of a list's first page.
+    pub fn list(&self, path: &str) -> Result<Vec<Value>, String> {
+        serde_json::from_value(self.read(path)?["items"].take()).map_err(|error| error.to_string())
     }
 
     /// GET.

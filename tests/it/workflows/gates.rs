@@ -80,7 +80,7 @@ fn runs_are_paused_and_cancelled_one_by_one_or_all_at_once() {
     }
     // Nothing of them is left.
     crate::support::wait_until("its task to end", crate::support::LONG, || {
-        let left = cluster.ps("slow");
+        let left = cluster.allocations("slow")?;
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     });
 }

@@ -18,7 +18,7 @@ use crate::support::{Cluster, LONG, Output, wait_until};
 /// The status of a run, once it is as wanted.
 fn run_until(cluster: &Cluster, run: &str, wanted: impl Fn(&Value) -> bool) -> Value {
     wait_until(&format!("{run} to be as wanted"), LONG, || {
-        let status = cluster.orch(&["runs", "status", run, "-o", "json"]).ok().json();
+        let status = cluster.api().read(&format!("/v1/runs/{run}"))?;
         if wanted(&status) { Ok(status) } else { Err(format!("{status:#}")) }
     })
 }

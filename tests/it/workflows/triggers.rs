@@ -12,9 +12,10 @@ fn runs(cluster: &Cluster, job: &str) -> Vec<Value> {
 
 fn wait_for_runs(cluster: &Cluster, job: &str, count: usize) -> Vec<Value> {
     wait_until(&format!("{count} runs of {job}"), LONG, || {
-        let rows = runs(cluster, job);
-        if rows.len() >= count { Ok(rows) } else { Err(format!("{rows:?}")) }
-    })
+        let rows = cluster.api().list(&format!("/v1/runs?job={job}"))?;
+        if rows.len() >= count { Ok(()) } else { Err(format!("{rows:?}")) }
+    });
+    runs(cluster, job)
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn a_source_that_was_copied_anew_since_the_comparison_is_not_cut_over() {
         source.nodes.push(("/app/other".to_owned(), Vec::new()));
     });
     wait_until("another copy to follow", LONG, || {
-        let row = status(&cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let there = row["phase"] == "following"
             && row["generation"].as_u64() > compared["generation"].as_u64();
         there.then_some(()).ok_or_else(|| row.to_string())
@@ -70,14 +70,14 @@ fn what_is_not_proven_at_the_end_is_compared_once_more() {
         leader.source().snapshots = 0;
         leader.set("/app", b"last", Some(1));
         wait_until("the mismatch to be seen", LONG, || {
-            let row = status(&cluster);
+            let row = cluster.api().read("/v1/zk/imports/move")?;
             let seen = row["unverified_since"].is_string();
             seen.then_some(()).ok_or_else(|| row.to_string())
         });
         assert!(status(&cluster)["compare_since"].is_null(), "nobody has asked for it yet");
         drop(port);
         wait_until("another comparison to be asked for", LONG, || {
-            let row = status(&cluster);
+            let row = cluster.api().read("/v1/zk/imports/move")?;
             let asked = row["compare_since"].is_string();
             asked.then_some(()).ok_or_else(|| row.to_string())
         });

@@ -135,7 +135,7 @@ fn an_ensemble_that_says_no_digests_is_proven_by_a_second_copy() {
     let row = || cluster.orch(&["zk", "migrate", "status", "move", "-o", "json"]).json();
     let following = |what: &str, fine: &dyn Fn(&Value) -> bool| {
         wait_until(what, LONG, || {
-            let row = row();
+            let row = cluster.api().read("/v1/zk/imports/move")?;
             (row["phase"] == "following" && fine(&row))
                 .then_some(row.clone())
                 .ok_or(row.to_string())

@@ -208,10 +208,6 @@ fn a_server_that_others_could_not_follow_refuses_large_requests() {
     assert!(connect(address).get("/large").unwrap() == large);
 }
 
-fn status(cluster: &Cluster) -> Value {
-    cluster.orch(&["zk", "migrate", "status", "move", "-o", "json"]).json()
-}
-
 #[test]
 fn an_ensemble_with_a_large_buffer_moves_with_transactions_of_that_size() {
     let java = format!("-Djute.maxbuffer={BUFFER}");
@@ -235,7 +231,7 @@ fn an_ensemble_with_a_large_buffer_moves_with_transactions_of_that_size() {
     cluster.orch(&["zk", "migrate", "start", "move", &source]).ok();
     let wait_for = |zxid: i64| {
         wait_until("the copy to follow", LONG, || {
-            let row = status(&cluster);
+            let row = cluster.api().read("/v1/zk/imports/move")?;
             let has = row["zxid"].as_str().and_then(|zxid| zxid.strip_prefix("0x"));
             let has = has.and_then(|zxid| i64::from_str_radix(zxid, 16).ok());
             let fine = row["phase"] == "following" && row["unverified_since"].is_null();

@@ -295,7 +295,7 @@ fn wait_for_proof(cluster: &Cluster, when: &str) {
     let proven = |row: &Value| row["proven"].as_u64().unwrap_or(0);
     let before = proven(&status(cluster));
     wait_until(&format!("transactions to be proven {when}"), LONG, || {
-        let row = status(cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let fine = row["phase"] == "following"
             && row["unverified_since"].is_null()
             && proven(&row) >= before + 30;

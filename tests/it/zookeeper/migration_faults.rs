@@ -31,7 +31,7 @@ pub(super) fn start(cluster: &Cluster, source: &str, more: &[&str]) {
 /// Waits until the copy follows its source, and has that transaction.
 pub(super) fn wait_until_following(cluster: &Cluster, zxid: i64) -> Value {
     wait_until("the copy to follow", LONG, || {
-        let row = status(cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let there = row["phase"] == "following"
             && row["zxid"] == format!("{zxid:#x}")
             && row["heard"].as_u64() > Some(0);
@@ -51,7 +51,7 @@ pub(super) fn wait_for_copy(cluster: &Cluster) {
 /// Waits until it has stopped; why.
 pub(super) fn wait_until_stopped(cluster: &Cluster) -> String {
     let reason = wait_until("the migration to stop", LONG, || {
-        let row = status(cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let stopped = row["phase"] == "stopped";
         stopped.then(|| row["reason"].as_str().unwrap().to_owned()).ok_or_else(|| row.to_string())
     });
@@ -108,7 +108,7 @@ fn a_real_ensemble_that_lost_data_stops_the_migration() {
     let cluster = Cluster::start(1);
     start(&cluster, &format!("observer://{}", learners.join(",")), &[]);
     let nodes = wait_until("the copy to have all of it", LONG, || {
-        let row = status(&cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let nodes = row["nodes"].as_u64().unwrap_or(0);
         let there = row["phase"] == "following" && row["lag_transactions"] == 0 && nodes > 50;
         there.then_some(nodes).ok_or_else(|| row.to_string())
@@ -141,7 +141,7 @@ fn a_mismatch_is_looked_into_and_only_a_difference_stops() {
     let wrong = |data: &[u8], count: u64| {
         leader.set("/app/a", data, Some(1));
         wait_steadily("the mismatch to be seen", LONG, || {
-            let row = status(&cluster);
+            let row = cluster.api().read("/v1/zk/imports/move")?;
             let seen = row["mismatches"] == count && !row["unverified_since"].is_null();
             seen.then_some(()).ok_or_else(|| row.to_string())
         });
@@ -151,7 +151,7 @@ fn a_mismatch_is_looked_into_and_only_a_difference_stops() {
     let refused = cluster.orch(&["zk", "migrate", "cutover", "move", "--client-ports", "zk1:1"]);
     refused.code(4).says(&["not verified"]);
     wait_until("a comparison to prove it", LONG, || {
-        let row = status(&cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let proven = row["phase"] == "following"
             && row["unverified_since"].is_null()
             && row["compared_at"] == format!("{:#x}", S + 1);
@@ -191,7 +191,7 @@ fn a_copy_from_where_an_epoch_began_is_compared_with_one_from_before() {
     assert_eq!(cluster.http("s1").json("POST", steps, &json!({"step": "compare"})).status, 200);
     // Without waiting for a next write, which may never come.
     wait_until("the comparison", LONG, || {
-        let row = status(&cluster);
+        let row = cluster.api().read("/v1/zk/imports/move")?;
         let compared = row["phase"] == "following" && row["compared_at"] == format!("{began:#x}");
         compared.then_some(()).ok_or_else(|| row.to_string())
     });

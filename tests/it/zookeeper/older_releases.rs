@@ -163,7 +163,8 @@ fn who_is_silent_is_no_one_to_leave() {
     let leader = FakeLeader::start(S, &[("/app", "one")]);
     let cluster = Cluster::start(1);
     start(&cluster, &leader.name(), &[]);
-    let row = wait_until_following(&cluster, S);
+    wait_until_following(&cluster, S);
+    let row = status(&cluster);
     assert!(row["next"].as_str().unwrap().contains("orch zk migrate cutover move"), "{row}");
     drop(leader);
     let row = wait_for(&cluster, "the silence to be noticed", |row| {
