@@ -6,7 +6,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::support::docker::{IMAGE, docker_at, make_image};
+use crate::support::docker::{IMAGE, docker_at, make_image, read, wait_for_running};
 use crate::support::{Cluster, LONG, Process, wait_until};
 
 pub struct Engine {
@@ -46,7 +46,7 @@ impl Engine {
             .arg(format!("unix://{}", self.socket().display()));
         self.process = Some(Process::start("dockerd", &mut command, &self.path("log")));
         let socket = self.socket();
-        wait_until("the second engine", LONG, || docker_at(Some(&socket), &["version"]));
+        wait_until("the second engine", LONG, || read(Some(&socket), "/version"));
     }
 
     fn down(&mut self) {
@@ -112,16 +112,10 @@ fn an_engine_that_restarts_gets_its_work_back() {
     });
     assert!(cluster.process("n1").is_running(), "the agent ended with the engine");
     engine.up();
-    wait_until("two containers to run again", LONG, || {
-        let running = docker_at(Some(&socket), &["ps", "--quiet"])?;
-        if running.lines().count() == 2 { Ok(()) } else { Err(running) }
-    });
+    wait_for_running(&socket, 2);
     cluster.wait_healthy("steady", 2);
     cluster.orch(&["stop", "steady"]).ok();
-    wait_until("them to end", LONG, || {
-        let running = docker_at(Some(&socket), &["ps", "--quiet"])?;
-        if running.is_empty() { Ok(()) } else { Err(running) }
-    });
+    wait_for_running(&socket, 0);
     drop(cluster);
     drop(engine);
 }

@@ -8,7 +8,7 @@ use orch::marathon::messages as m;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::support::docker::{Container, docker, inspect, require_image, runs};
+use crate::support::docker::{Container, docker, inspect, require_image, runs, wait_for_removal};
 use crate::support::zookeeper::{Options, ZooKeeper};
 use crate::support::zookeeper_client::{Client, mode};
 use crate::support::{Cluster, LONG, orch, wait_until};
@@ -224,9 +224,7 @@ fn containers_are_taken_over_where_they_run() {
         if good { Ok(id) } else { Err(format!("{rows:?}")) }
     });
     assert!(inspect(&replaced)["Name"].as_str().unwrap().starts_with("/orch-shop-web-0-"));
-    wait_until("what is left of it to be removed", LONG, || {
-        docker(&["container", "inspect", &one.0]).err().map(|_| ()).ok_or("it is there".to_owned())
-    });
+    wait_for_removal(&format!("/containers/{}/json", one.0));
     assert_eq!(two.restart_fingerprint(), second, "the other one was restarted");
 
     // A stop stops it.

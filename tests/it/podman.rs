@@ -5,7 +5,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::support::docker::{IMAGE, docker_at, make_image};
+use crate::support::docker::{IMAGE, docker_at, make_image, read, wait_for_running};
 use crate::support::{Cluster, LONG, Process, wait_until};
 
 /// A Podman of the test's own.
@@ -32,7 +32,7 @@ impl Podman {
         let log = directory.path().join("log");
         let process = Some(Process::start("podman", &mut command, &log));
         let podman = Self { directory, process };
-        wait_until("Podman to answer", LONG, || docker_at(Some(&podman.socket()), &["version"]));
+        wait_until("Podman to answer", LONG, || read(Some(&podman.socket()), "/version"));
         podman
     }
 
@@ -111,10 +111,7 @@ fn podman_does_what_the_docker_engine_does() {
     });
     cluster.orch(&["stop", "web"]).ok();
     cluster.orch(&["stop", "absent"]).ok();
-    wait_until("nothing to run any more", LONG, || {
-        let running = docker_at(Some(&podman.socket()), &["ps", "--quiet"])?;
-        if running.is_empty() { Ok(()) } else { Err(running) }
-    });
+    wait_for_running(&podman.socket(), 0);
     drop(cluster);
     drop(podman);
 }

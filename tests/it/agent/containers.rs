@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::leader::Leader;
 use super::{Agent, batch, free_port, image, log_of, next, service, shell, task};
-use crate::support::docker::{docker, inspect, require_image, runs};
+use crate::support::docker::{docker, inspect, require_image, runs, wait_for_removal};
 
 fn running(report: &orch::model::allocation::AllocReport) -> bool {
     report.status == AllocStatus::Running
@@ -109,12 +109,7 @@ async fn a_container_has_all_that_its_task_asks_for() {
     // Its logs are kept until it is forgotten.
     leader.order(&[], &[], &[1]).await;
     let id = id_of(&report);
-    crate::support::wait_until("its container's removal", crate::support::SHORT, || {
-        match docker(&["container", "inspect", &id]) {
-            Ok(_) => Err("it is there".to_owned()),
-            Err(_) => Ok(()),
-        }
-    });
+    crate::support::wait_for_removal(&format!("/containers/{id}/json"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,12 +159,7 @@ async fn a_new_agent_takes_over_what_runs() {
     // Unknown to the leader that it comes to next: ended and removed.
     leader.assign(&[]);
     leader.hang_up();
-    crate::support::wait_until("its end", crate::support::SHORT, || {
-        match docker(&["container", "inspect", &id_of(&after)]) {
-            Ok(_) => Err("it is there".to_owned()),
-            Err(_) => Ok(()),
-        }
-    });
+    crate::support::wait_for_removal(&format!("/containers/{}/json", id_of(&after)));
     agent.stop().await.unwrap();
 }
 

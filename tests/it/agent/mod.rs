@@ -24,7 +24,7 @@ use rustix::fs::FlockOperation;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::docker::docker;
+use crate::support::docker::remove_containers_of_node;
 use leader::{Leader, SessionEnds};
 
 /// An agent in this process. What it runs is ended when it is dropped.
@@ -100,12 +100,7 @@ impl Drop for Agent {
         if Arc::strong_count(&self.dir) > 1 {
             return;
         }
-        let node = format!("label=orch.node={}", self.name);
-        if let Ok(ids) = docker(&["ps", "--all", "--quiet", "--filter", &node]) {
-            for id in ids.lines() {
-                let _ = docker(&["rm", "--force", "--volumes", id]);
-            }
-        }
+        remove_containers_of_node(self.name.as_str());
         processes::end_all(&self.dir.path().join("agent/tasks"));
     }
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Map, Value, json};
 
-use crate::support::docker::{Volumes, docker, inspect, require_image};
+use crate::support::docker::{Volumes, docker, inspect, networks, require_image};
 use crate::support::{Cluster, LONG, wait_until};
 
 /// Variables of the file, for a run of its own.
@@ -212,8 +212,8 @@ fn containers_are_the_same_as_those_of_docker_compose() {
     // Nothing is left but the volume.
     cluster.orch(&["stop", "--file", &file, "-p", &project, "--purge", "--wait"]).ok();
     wait_until("its networks to be removed", LONG, || {
-        let left = docker(&["network", "ls", "--format", "{{.Name}}"]).unwrap();
-        let left: Vec<&str> = left.lines().filter(|name| name.contains(&project)).collect();
+        let mut left = networks();
+        left.retain(|name| name.contains(&project));
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     });
 }

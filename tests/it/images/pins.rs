@@ -2,9 +2,9 @@
 
 use super::{compose, container, containers, run};
 use crate::registries::Registry;
+use crate::support::Cluster;
 use crate::support::built_image::BuiltImage;
-use crate::support::docker::{docker, require_image};
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::docker::{docker, require_image, wait_for_removal};
 
 #[test]
 fn a_rebuild_replaces_compose_services_and_a_revert_has_the_old_image() {
@@ -104,9 +104,7 @@ fn a_digest_is_pulled_again_and_only_unused_images_of_the_agent_are_removed() {
     // The name, which `web` still has, goes to an image that the agent has not pulled.
     docker(&["tag", &built, &image.name]).unwrap();
     cluster.orch(&["stop", "other", "own", "--purge"]).ok();
-    wait_until("the unused image to be removed", LONG, || {
-        (!exists(&third)).then_some(()).ok_or(cluster.log("n1"))
-    });
+    wait_for_removal(&format!("/images/{third}/json"));
     assert!(exists(&first) && exists(&second) && exists(&built));
 }
 

@@ -3,19 +3,17 @@
 use serde_json::Value;
 
 use super::{compose, container, containers, run, shell};
+use crate::support::Cluster;
 use crate::support::built_image::BuiltImage;
-use crate::support::docker::{docker, inspect};
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::docker::{docker, inspect, wait_for_removal};
 
 const CHECK: &str = "HEALTHCHECK --interval=1s CMD true";
 
-fn wait_for_removal(container: &Value) {
+fn wait_for_volume_removal(container: &Value) {
     let mounts = container["Mounts"].as_array().unwrap();
     assert!(!mounts.is_empty());
     for name in mounts.iter().map(|mount| mount["Name"].as_str().unwrap()) {
-        wait_until("the volume to be removed", LONG, || {
-            docker(&["volume", "inspect", name]).map_or(Ok(()), Err)
-        });
+        wait_for_removal(&format!("/volumes/{name}"));
     }
 }
 
@@ -98,9 +96,7 @@ fn those_of_an_older_agent_are_kept_and_a_node_learns_of_a_purge_later() {
     cluster.start_member("n1");
     // The snapshot lacks the job, which is no reason to remove its data.
     cluster.orch(&["snapshot", "restore", &snapshot, "--project", "default", "--yes"]).ok();
-    wait_until("the container to be removed", LONG, || {
-        docker(&["inspect", &id]).map_or(Ok(()), Err)
-    });
+    wait_for_removal(&format!("/containers/{id}/json"));
     cluster.restart("n1");
     run(&cluster, &file).ok();
     assert_eq!(shell(&cluster, "db", "ls /data"), "old");
@@ -110,5 +106,5 @@ fn those_of_an_older_agent_are_kept_and_a_node_learns_of_a_purge_later() {
     cluster.stop("n1");
     cluster.orch(&["stop", "db", "--purge", "--wait"]).ok();
     cluster.start_member("n1");
-    wait_for_removal(&old);
+    wait_for_volume_removal(&old);
 }

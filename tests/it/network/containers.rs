@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::docker::{docker, inspect, remove_containers_of, require_image};
+use crate::support::docker::{docker, inspect, networks, remove_containers_of, require_image};
 use crate::support::{Cluster, LONG, Output, wait_until};
 
 /// The host's address in the network of containers.
@@ -21,9 +21,7 @@ fn gateway() -> String {
 
 /// The networks that jobs share.
 fn shared_networks() -> Vec<String> {
-    let names = docker(&["network", "ls", "--format", "{{.Name}}"]).unwrap_or_default();
-    let is_shared = |name: &&str| name.starts_with("orch-default_shop");
-    names.lines().filter(is_shared).map(str::to_owned).collect()
+    networks().into_iter().filter(|name| name.starts_with("orch-default_shop")).collect()
 }
 
 /// A node whose containers reach each other and its name server.

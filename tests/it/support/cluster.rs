@@ -45,6 +45,8 @@ pub struct Member {
     binary: Option<PathBuf>,
     log: PathBuf,
     is_server: bool,
+    /// It is an agent whose runtime was not always `process`.
+    may_have_containers: bool,
     process: Option<Process>,
 }
 
@@ -249,9 +251,17 @@ impl Cluster {
         let environment = [("ORCH_LOG", LOG), ("ORCH_DNS_ADDR", "none")];
         let environment =
             environment.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
-        let (binary, process) = (None, None);
-        let member =
-            Member { address, data_dir, arguments, environment, binary, log, is_server, process };
+        let member = Member {
+            may_have_containers: is_docker_agent(&arguments),
+            address,
+            data_dir,
+            arguments,
+            environment,
+            binary: None,
+            log,
+            is_server,
+            process: None,
+        };
         self.members.insert(name.to_owned(), member);
     }
 
@@ -270,6 +280,7 @@ impl Cluster {
         let clock = self.clock_environment();
         let member = self.members.get_mut(name).unwrap_or_else(|| panic!("no member {name}"));
         assert!(member.process.is_none(), "{name} runs already");
+        member.may_have_containers |= is_docker_agent(&member.arguments);
         let arguments: Vec<&str> = member.arguments.iter().map(String::as_str).collect();
         let environment: Vec<(&str, &str)> =
             member.environment.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
@@ -581,7 +592,7 @@ impl Drop for Cluster {
         }
         let Some(directory) = self.directory.take() else { return };
         // Work outlives its agent by design; here it must not.
-        let agents = || self.members.values().filter(|member| !member.is_server);
+        let agents = || self.members.values().filter(|member| member.may_have_containers);
         let addresses: Vec<String> = agents().map(|agent| agent.address.to_string()).collect();
         docker::remove_containers_of(&addresses);
         for agent in agents() {
@@ -593,6 +604,11 @@ impl Drop for Cluster {
         }
         assert!(leaks.is_empty(), "the value of a secret is in {leaks:?}");
     }
+}
+
+fn is_docker_agent(arguments: &[String]) -> bool {
+    arguments.first().is_some_and(|command| command == "agent")
+        && !arguments.windows(2).any(|pair| pair == ["--runtime", "process"])
 }
 
 fn to_strings(list: &[&str]) -> Vec<String> {

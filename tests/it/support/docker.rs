@@ -1,10 +1,13 @@
-//! Docker, through its own command line: an independent check of what the agent does.
+//! Docker, through its own command line and API: an independent check of what the agent does.
 
-use std::path::Path;
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
 use serde_json::Value;
+
+use super::{LONG, wait_until};
 
 /// The image of the tests: a static busybox and nothing else.
 pub const IMAGE: &str = "orch-test-busybox:latest";
@@ -32,12 +35,80 @@ pub fn docker_at(socket: Option<&Path>, arguments: &[&str]) -> Result<String, St
     }
 }
 
+/// One request to an engine's API, which costs far less than a start of `docker`: the status, and
+/// the body if it is JSON.
+fn request(socket: Option<&Path>, method: &str, path: &str) -> Result<(u16, Value), String> {
+    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
+    let default = PathBuf::from(host.strip_prefix("unix://").unwrap_or("/var/run/docker.sock"));
+    let socket = socket.unwrap_or(&default);
+    let exchange = || {
+        let mut stream = UnixStream::connect(socket)?;
+        stream.set_read_timeout(Some(LONG))?;
+        // With HTTP/1.0, the body is not chunked and ends with the connection.
+        stream.write_all(format!("{method} {path} HTTP/1.0\r\nHost: docker\r\n\r\n").as_bytes())?;
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).map(|_| reply)
+    };
+    let reply = exchange().map_err(|error| format!("{}: {error}", socket.display()))?;
+    let (head, body) = reply.split_once("\r\n\r\n").unwrap_or_default();
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let status = status.ok_or_else(|| format!("{method} {path}: invalid reply {reply:?}"))?;
+    Ok((status, serde_json::from_str(body).unwrap_or_default()))
+}
+
+/// GET from an engine's API. `Err` unless the status is 200.
+pub fn read(socket: Option<&Path>, path: &str) -> Result<Value, String> {
+    match request(socket, "GET", path)? {
+        (200, body) => Ok(body),
+        (status, body) => Err(format!("GET {path}: status {status}: {body}")),
+    }
+}
+
+/// The items of a list in the engine's API; none without an engine.
+fn list(path: &str) -> Vec<Value> {
+    serde_json::from_value(read(None, path).unwrap_or_default()).unwrap_or_default()
+}
+
+fn volumes() -> Vec<Value> {
+    let mut all = read(None, "/volumes").unwrap_or_default();
+    serde_json::from_value(all["Volumes"].take()).unwrap_or_default()
+}
+
+fn text<'v>(object: &'v Value, field: &str) -> &'v str {
+    object[field].as_str().unwrap_or_default()
+}
+
+fn remove(path: &str) {
+    let _ = request(None, "DELETE", path);
+}
+
+/// Waits until the engine answers 404 for a path of its API, for example `/volumes/NAME`.
+#[track_caller]
+pub fn wait_for_removal(path: &str) {
+    wait_until(&format!("the removal of {path}"), LONG, || match request(None, "GET", path)? {
+        (404, _) => Ok(()),
+        (status, body) => Err(format!("status {status}: {body}")),
+    });
+}
+
+/// Waits until that many containers run on the engine behind a socket.
+#[track_caller]
+pub fn wait_for_running(socket: &Path, count: usize) {
+    wait_until(&format!("{count} running containers"), LONG, || {
+        let running = read(Some(socket), "/containers/json")?;
+        if running.as_array().map(Vec::len) == Some(count) {
+            Ok(())
+        } else {
+            Err(running.to_string())
+        }
+    });
+}
+
 /// Ensures that an engine answers and has the image. A missing engine is a failure, never a skipped
 /// test.
 #[track_caller]
 pub fn require_image() -> &'static str {
-    static MADE: OnceLock<Result<(), String>> = OnceLock::new();
-    if let Err(problem) = MADE.get_or_init(|| make_image(None)) {
+    if let Err(problem) = make_image(None) {
         panic!(
             "{problem}\nThis test needs a Docker engine and a static busybox; scripts/test installs and starts them."
         );
@@ -47,11 +118,19 @@ pub fn require_image() -> &'static str {
 
 /// Imports the image into an engine, unless it is there.
 pub fn make_image(socket: Option<&Path>) -> Result<(), String> {
-    docker_at(socket, &["version"])?;
-    if docker_at(socket, &["image", "inspect", IMAGE]).is_ok() {
+    let exists = || {
+        request(socket, "GET", &format!("/images/{IMAGE}/json")).map(|(status, _)| status == 200)
+    };
+    if exists()? {
         return Ok(());
     }
     let busybox = static_busybox()?;
+    // A second import would give the name to another image, while a test uses the first.
+    let lock = std::fs::File::open(busybox).map_err(|error| error.to_string())?;
+    lock.lock().map_err(|error| error.to_string())?;
+    if exists()? {
+        return Ok(());
+    }
     let root = tempfile::tempdir().map_err(|error| error.to_string())?;
     let script = format!(
         "set -e; cd '{root}'; mkdir -p bin tmp www etc; chmod 1777 tmp www; cp {busybox} bin/busybox; \
@@ -84,33 +163,26 @@ pub fn static_busybox() -> Result<&'static str, String> {
 /// Everything the engine knows of a container.
 #[track_caller]
 pub fn inspect(id: &str) -> Value {
-    let text = docker(&["container", "inspect", id]).unwrap_or_else(|error| panic!("{error}"));
-    serde_json::from_str::<Value>(&text).unwrap()[0].clone()
+    read(None, &format!("/containers/{id}/json")).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Whether a container runs.
 pub fn runs(id: &str) -> bool {
-    docker(&["container", "inspect", "--format", "{{.State.Running}}", id]).as_deref() == Ok("true")
+    read(None, &format!("/containers/{id}/json")).is_ok_and(|all| all["State"]["Running"] == true)
 }
 
 /// IDs of running containers whose environment has `ORCH_HOST=` with one of these addresses: those
 /// of the agents with these addresses.
 pub fn containers_of(addresses: &[String], all: bool) -> Vec<String> {
-    let mut arguments = vec!["ps", "--quiet", "--no-trunc", "--filter", "name=orch-"];
-    if all {
-        arguments.push("--all");
-    }
-    let Ok(ids) = docker(&arguments) else { return Vec::new() };
     let is_ours = |id: &&str| {
-        let format = "{{range .Config.Env}}{{println .}}{{end}}";
-        docker(&["container", "inspect", "--format", format, id]).is_ok_and(|environment| {
-            environment.lines().any(|line| {
-                line.strip_prefix("ORCH_HOST=")
-                    .is_some_and(|host| addresses.iter().any(|a| a == host))
-            })
-        })
+        let container = read(None, &format!("/containers/{id}/json")).unwrap_or_default();
+        let environment = container["Config"]["Env"].as_array().into_iter().flatten();
+        let mut hosts = environment.filter_map(|line| line.as_str()?.strip_prefix("ORCH_HOST="));
+        text(&container, "Name").contains("orch-")
+            && hosts.any(|host| addresses.iter().any(|address| address == host))
     };
-    ids.lines().filter(is_ours).map(str::to_owned).collect()
+    let containers = list(&format!("/containers/json?all={all}"));
+    containers.iter().map(|one| text(one, "Id")).filter(is_ours).map(str::to_owned).collect()
 }
 
 /// Removes the containers of the agents with these addresses.
@@ -118,12 +190,30 @@ pub fn remove_containers_of(addresses: &[String]) {
     if addresses.is_empty() {
         return;
     }
-    let ids = containers_of(addresses, true);
-    if !ids.is_empty() {
-        let mut arguments = vec!["rm", "--force", "--volumes"];
-        arguments.extend(ids.iter().map(String::as_str));
-        let _ = docker(&arguments);
+    std::thread::scope(|scope| {
+        for id in containers_of(addresses, true) {
+            scope.spawn(move || remove_container(&id));
+        }
+    });
+}
+
+/// Removes the containers of the node with this name.
+pub fn remove_containers_of_node(node: &str) {
+    for container in list("/containers/json?all=true") {
+        if container["Labels"]["orch.node"] == node {
+            remove_container(text(&container, "Id"));
+        }
     }
+}
+
+fn remove_container(id: &str) {
+    remove(&format!("/containers/{id}?force=true&v=true"));
+}
+
+/// The names of all networks.
+pub fn networks() -> Vec<String> {
+    let all = read(None, "/networks").unwrap_or_else(|error| panic!("{error}"));
+    all.as_array().into_iter().flatten().map(|one| text(one, "Name").to_owned()).collect()
 }
 
 /// Removes the networks and anonymous volumes that the agent with this data directory has created,
@@ -133,14 +223,14 @@ pub fn remove_networks_of(data_dir: &Path) {
     let identity = std::fs::read(data_dir.join("identity.json")).unwrap_or_default();
     let identity: Value = serde_json::from_slice(&identity).unwrap_or_default();
     let Some(cluster) = identity["cluster_id"].as_u64() else { return };
-    let filter = format!("label=orch.cluster={cluster:016x}");
-    for id in docker(&["network", "ls", "--quiet", "--filter", &filter]).unwrap_or_default().lines()
-    {
-        let _ = docker(&["network", "rm", id]);
+    let is_ours = |object: &&Value| object["Labels"]["orch.cluster"] == format!("{cluster:016x}");
+    for network in list("/networks").iter().filter(is_ours) {
+        remove(&format!("/networks/{}", text(network, "Id")));
     }
-    let list = ["volume", "ls", "--quiet", "--filter", &filter, "--filter", "label=orch.target"];
-    for name in docker(&list).unwrap_or_default().lines() {
-        let _ = docker(&["volume", "rm", name]);
+    for volume in volumes().iter().filter(is_ours) {
+        if volume["Labels"]["orch.target"].is_string() {
+            remove(&format!("/volumes/{}", text(volume, "Name")));
+        }
     }
 }
 
@@ -149,9 +239,10 @@ pub struct Volumes(pub String);
 
 impl Drop for Volumes {
     fn drop(&mut self) {
-        let names = docker(&["volume", "ls", "--quiet"]).unwrap_or_default();
-        for name in names.lines().filter(|name| name.contains(&self.0)) {
-            let _ = docker(&["volume", "rm", name]);
+        for name in
+            volumes().iter().map(|one| text(one, "Name")).filter(|name| name.contains(&self.0))
+        {
+            remove(&format!("/volumes/{name}"));
         }
     }
 }
@@ -195,6 +286,6 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        let _ = docker(&["rm", "--force", &self.0]);
+        remove_container(&self.0);
     }
 }

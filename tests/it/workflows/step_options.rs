@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{ended, run_until, step};
-use crate::support::docker::{docker, require_image};
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::Cluster;
+use crate::support::docker::{require_image, wait_for_removal};
 
 const SERVICES: &str = r#"job: beside
 steps:
@@ -108,9 +108,7 @@ fn steps_have_services_questions_and_warm_containers() {
     assert_eq!(status["state"], "succeeded", "{status:#}");
     cluster.orch(&["logs", "asks"]).ok().says(&["got 12"]);
     let container = only_cell(&status, "it")["outputs"]["host"].as_str().unwrap();
-    wait_until("the container of the earlier agent to be removed", LONG, || {
-        docker(&["container", "inspect", container]).err().ok_or_else(|| "it exists".to_owned())
-    });
+    wait_for_removal(&format!("/containers/{container}/json"));
 
     let bench = ["bench", "workflow", "--image", image, "--steps", "1", "--length", "1ms"];
     cluster.orch(&bench).ok().says(&["cold", "warm", "P95"]);
