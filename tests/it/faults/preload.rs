@@ -4,6 +4,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::support::compiled;
+
 const PRELOAD: &str = include_str!("preload.c");
 
 /// The library, built in a directory.
@@ -61,16 +63,10 @@ pub fn set_fault(control: &Path, what: &str) {
 
 #[track_caller]
 fn compile(source: &str, into: &Path, more: &[&str]) {
-    let file = into.with_extension("c");
-    std::fs::write(&file, source).unwrap();
-    let done = Command::new("cc")
-        .args(["-O2", "-Wall", "-Wextra", "-Werror", "-o"])
-        .arg(into)
-        .args(more)
-        .arg(&file)
-        .output()
-        .unwrap_or_else(|error| panic!("cc can't be run ({error}); apt-get install gcc libc6-dev"));
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    let mut cc = Command::new("cc");
+    cc.args(["-O2", "-Wall", "-Wextra", "-Werror", "-o", "output"]).args(more);
+    let _ = std::fs::remove_file(into);
+    std::os::unix::fs::symlink(compiled("source.c", source, &mut cc).join("output"), into).unwrap();
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 mod address;
 mod cluster;
 mod command_line;
+mod compiled;
 pub mod built_image;
 pub mod shell;
 pub mod docker;
@@ -30,6 +31,7 @@ pub mod zookeeper_leader;
 pub use address::LoopbackAddress;
 pub use cluster::Cluster;
 pub use command_line::{Output, command, orch, orch_with, program};
+pub use compiled::compiled;
 pub use http::{Http, Reply, tls_config};
 pub use name_server::name_server;
 pub use namespace::Namespace;

@@ -23,6 +23,9 @@ const JARS: [&str; 3] = [
     "/usr/share/java/netty-codec.jar",
 ];
 const TICK_MS: &str = "500";
+/// Flags that make a JVM start with less CPU time.
+pub const JAVA_FLAGS: [&str; 3] =
+    ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"];
 
 /// What servers are started with.
 #[derive(Debug, Clone)]
@@ -49,9 +52,7 @@ impl Default for Options {
         ];
         Self {
             properties: properties.map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
-            java: ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-                .map(str::to_owned)
-                .into(),
+            java: JAVA_FLAGS.into_iter().chain(["-Xmx512m"]).map(str::to_owned).collect(),
             // Its digests are of paths in the locale's character set.
             environment: vec![("LC_ALL".to_owned(), "C.UTF-8".to_owned())],
         }

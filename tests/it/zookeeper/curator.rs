@@ -15,9 +15,9 @@ use orch::jute::{Acl, Field, Op, Stat};
 use super::migration::{ClientPorts, copy_files};
 use super::migration_faults::{CutOver, wait_for_copy};
 use super::restore::connect;
-use crate::support::zookeeper::{CLIENT_PORT, Options, ZooKeeper};
+use crate::support::zookeeper::{CLIENT_PORT, JAVA_FLAGS, Options, ZooKeeper};
 use crate::support::zookeeper_client::mode;
-use crate::support::{Cluster, LONG, LoopbackAddress, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, compiled, wait_until};
 
 const CONFIG: &str = "/zookeeper/config";
 
@@ -34,14 +34,14 @@ impl Curator {
         for jar in jars.lines() {
             assert!(Path::new(jar).exists(), "{jar} is missing; scripts/test installs it");
         }
+        let jars = jars.trim().replace('\n', ":");
+        let source = fs::read_to_string(directory.join("CuratorClient.java")).unwrap();
+        let mut javac = Command::new("javac");
+        javac.args(JAVA_FLAGS.map(|flag| format!("-J{flag}"))).args(["-proc:none", "-cp", &jars]);
+        let classes = compiled("CuratorClient.java", &source, &mut javac);
         let mut process = Command::new("java")
-            .args([
-                "-XX:TieredStopAtLevel=1",
-                "-XX:+UseSerialGC",
-                "-cp",
-                &jars.trim().replace('\n', ":"),
-            ])
-            .arg(directory.join("CuratorClient.java"))
+            .args(JAVA_FLAGS)
+            .args(["-cp", &format!("{}:{jars}", classes.display()), "CuratorClient"])
             .args([connect_string, "40000"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -10,7 +10,7 @@ use orch::jute::request::{AuthPacket, MultiOp, MultiRequest, SaslRequest};
 use orch::zookeeper::client::{SaslMechanism, SettingsProbe};
 
 use super::*;
-use crate::support::zookeeper::{Options as ServerOptions, ZooKeeper};
+use crate::support::zookeeper::{JAVA_FLAGS, Options as ServerOptions, ZooKeeper};
 
 const CLASSES: &str = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar:\
                        /usr/share/java/commons-cli.jar";
@@ -77,7 +77,7 @@ fn wait_for_sasl(address: &str) {
 /// What ZooKeeper's own client says to one command: its last line.
 pub(super) fn say(address: &str, login: Option<&Path>, command: &[&str]) -> String {
     let mut java = Command::new("java");
-    java.args(["-XX:TieredStopAtLevel=1", "-Xmx128m"]);
+    java.args(JAVA_FLAGS).arg("-Xmx128m");
     java.args(login.map(|file| format!("-Djava.security.auth.login.config={}", file.display())));
     java.args(["-cp", CLASSES, "org.apache.zookeeper.ZooKeeperMain", "-server", address]);
     let output = java.args(command).output().unwrap();
