@@ -36,7 +36,7 @@ fn a_check_finds_failures_that_retries_hide_and_passes_a_good_version() {
     wait_for(&runtime, &client, URL, "version 1");
     let load = runtime.spawn(async move {
         while matches!(get(&client, URL).await, Ok((200, _))) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
 
