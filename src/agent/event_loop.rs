@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -90,29 +91,31 @@ pub async fn run(config: Config, env: Env, stop: CancellationToken) -> Result<()
 ///
 /// # Errors
 /// As [`run`].
-pub async fn run_reloading(
+pub fn run_reloading(
     mut settings: watch::Receiver<Config>,
     env: Env,
     stop: CancellationToken,
     registered: CancellationToken,
-) -> Result<(), AgentError> {
-    let mut config = settings.borrow_and_update().clone();
-    service_dns::add_address(&mut config).await;
-    let runtimes = Runtimes::detect(&config, &env).await?;
-    run_agent(config, env, stop, runtimes, Some(settings), registered).await
+) -> BoxFuture<'static, Result<(), AgentError>> {
+    Box::pin(async move {
+        let mut config = settings.borrow_and_update().clone();
+        service_dns::add_address(&mut config).await;
+        let runtimes = Runtimes::detect(&config, &env).await?;
+        run_agent(config, env, stop, runtimes, Some(settings), registered).await
+    })
 }
 
 /// Like [`run`], with given runtimes.
 ///
 /// # Errors
 /// If the data directory can't be used.
-pub async fn run_with(
+pub fn run_with(
     config: Config,
     env: Env,
     stop: CancellationToken,
     runtimes: Runtimes,
-) -> Result<(), AgentError> {
-    run_agent(config, env, stop, runtimes, None, CancellationToken::new()).await
+) -> BoxFuture<'static, Result<(), AgentError>> {
+    Box::pin(run_agent(config, env, stop, runtimes, None, CancellationToken::new()))
 }
 
 /// Stops and removes the tasks of an agent that had [`Config::stop_work_on_exit`] and was killed.

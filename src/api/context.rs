@@ -26,6 +26,7 @@ use crate::AuditLog;
 use crate::auth::signer::Signer;
 use crate::clock::SharedClock;
 use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError, ReadError, View};
+use crate::env::opaque::Opaque;
 use crate::limits::API_STREAMS_MAX;
 use crate::model::certificate::AcmeConfig;
 use crate::model::name::ProjectName;
@@ -59,7 +60,7 @@ impl std::fmt::Debug for ApiSecurity {
 
 /// Context shared by all handlers; clones refer to the same one.
 #[derive(Debug, Clone)]
-pub struct Context(Arc<ContextParts>);
+pub struct Context(Opaque<ContextParts>);
 
 impl Deref for Context {
     type Target = ContextParts;
@@ -70,7 +71,7 @@ impl Deref for Context {
 
 impl From<ContextParts> for Context {
     fn from(parts: ContextParts) -> Self {
-        Self(Arc::new(parts))
+        Self(Opaque::new(parts))
     }
 }
 

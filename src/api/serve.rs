@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
+use futures::future::BoxFuture;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -32,8 +33,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Serves requests until `context.stop`, then gives open ones a short time to finish.
-pub async fn serve(listener: Listener, context: Context) {
-    listen(listener, context.clone(), router(context), IdlePolicy::Close).await;
+pub fn serve(listener: Listener, context: Context) -> BoxFuture<'static, ()> {
+    Box::pin(listen(listener, context.clone(), router(context), IdlePolicy::Close))
 }
 
 /// What happens to a connection between requests.

@@ -101,10 +101,7 @@ impl NamesBench {
         let stop = CancellationToken::new();
         let endpoints = server::EndpointService::service(consensus.clone(), stop.clone());
         let rpc_task = tokio::spawn(async move {
-            let server = Server::builder()
-                .add_service(services.raft)
-                .add_service(services.cluster)
-                .add_service(endpoints);
+            let server = Server::builder().add_routes(services).add_service(endpoints);
             // Ends with the benchmark.
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             let _ = server.serve_with_incoming(incoming).await;

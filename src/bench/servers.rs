@@ -73,11 +73,8 @@ impl LocalServers {
         let networks =
             NetworkService::start(consensus.clone(), config.network_range, handle.supervisor());
         let rpc_task = tokio::spawn(async move {
-            let server = Server::builder()
-                .add_service(services.raft)
-                .add_service(services.cluster)
-                .add_service(agents)
-                .add_service(networks);
+            let server =
+                Server::builder().add_routes(services).add_service(agents).add_service(networks);
             // Ends with the benchmark.
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             let _ = server.serve_with_incoming(incoming).await;

@@ -230,8 +230,7 @@ impl RaftCluster {
             let metrics = Metrics::new().map_err(|error| setup(&error))?;
             let (consensus, services) = Consensus::open(config, Env::machine(), metrics).await?;
             cluster.rpc_tasks.push(tokio::spawn(async move {
-                let server =
-                    Server::builder().add_service(services.raft).add_service(services.cluster);
+                let server = Server::builder().add_routes(services);
                 let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
                 // Ends with the cluster.
                 let _ = server.serve_with_incoming(incoming).await;

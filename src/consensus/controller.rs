@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -50,10 +51,28 @@ pub trait Controller: Send + 'static {
     /// Works until the future is dropped, which may happen at any `await`. After an error it is
     /// called again, with backoff. `Ok` ends the controller for good: it is done, or Raft has
     /// stopped.
-    fn run(&mut self, context: &RunContext) -> impl Future<Output = ControllerResult> + Send;
+    ///
+    /// Boxed, so that it is compiled in its own package, not in the one that spawns it.
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult>;
 
     /// Called when `run` was dropped because this server no longer leads `term`.
     fn on_leadership_lost(&mut self, _term: u64, _now: &Leadership) {}
+}
+
+/// A [`Controller`] without its constants, so that the supervisor is compiled once for all.
+trait DynController: Send {
+    fn dyn_run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult>;
+    fn dyn_on_leadership_lost(&mut self, term: u64, now: &Leadership);
+}
+
+impl<C: Controller> DynController for C {
+    fn dyn_run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        self.run(context)
+    }
+
+    fn dyn_on_leadership_lost(&mut self, term: u64, now: &Leadership) {
+        self.on_leadership_lost(term, now);
+    }
 }
 
 /// What a running controller knows of its supervisor.
@@ -132,19 +151,28 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Runs `controller` until the server stops.
-    pub fn spawn<C: Controller>(&self, mut controller: C) -> JoinHandle<()> {
-        let leadership = match C::SCOPE {
+    pub fn spawn<C: Controller>(&self, controller: C) -> JoinHandle<()> {
+        self.spawn_boxed(C::NAME, C::SCOPE, Box::new(controller))
+    }
+
+    fn spawn_boxed(
+        &self,
+        name: &'static str,
+        scope: Scope,
+        mut controller: Box<dyn DynController>,
+    ) -> JoinHandle<()> {
+        let leadership = match scope {
             Scope::EveryServer => None,
             Scope::Leader => Some(self.leadership.clone()),
             Scope::RaftLeader => Some(self.raft_leadership.clone()),
         };
-        let context = RunContext { term: 0, name: C::NAME, errors: self.errors.clone() };
+        let context = RunContext { term: 0, name, errors: self.errors.clone() };
         let stop = self.stop.clone();
         tokio::spawn(async move {
             let work = async {
                 match leadership {
-                    Some(leadership) => run_as_leader(&mut controller, context, leadership).await,
-                    None => run_with_restarts(&mut controller, &context).await,
+                    Some(leadership) => run_as_leader(&mut *controller, context, leadership).await,
+                    None => run_with_restarts(&mut *controller, &context).await,
                 }
             };
             tokio::select! {
@@ -157,7 +185,7 @@ impl Supervisor {
 }
 
 async fn run_as_leader(
-    controller: &mut impl Controller,
+    controller: &mut dyn DynController,
     mut context: RunContext,
     mut leadership: watch::Receiver<Leadership>,
 ) {
@@ -173,17 +201,19 @@ async fn run_as_leader(
             () = run_with_restarts(controller, &context) => return,
         };
         let Ok(now) = now else { return };
-        controller.on_leadership_lost(term, &now);
+        controller.dyn_on_leadership_lost(term, &now);
         // The next leader reports the error if it persists.
         context.recovered();
     }
 }
 
-async fn run_with_restarts(controller: &mut impl Controller, context: &RunContext) {
+async fn run_with_restarts(controller: &mut dyn DynController, context: &RunContext) {
     let mut backoff = Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
     loop {
         let began = Instant::now();
-        let error = match AssertUnwindSafe(controller.run(context)).catch_unwind().await {
+        // A panic before the first `await` is caught too.
+        let run = async { controller.dyn_run(context).await };
+        let error = match AssertUnwindSafe(run).catch_unwind().await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
             Err(_) => "panicked (bug); please report it".to_owned(),
@@ -213,13 +243,15 @@ mod tests {
         const NAME: &'static str = "probe";
         const SCOPE: Scope = Scope::Leader;
 
-        async fn run(&mut self, context: &RunContext) -> ControllerResult {
-            self.runs.send(context.term).unwrap();
-            if !std::mem::replace(&mut self.has_failed, true) {
-                assert!(!self.panics, "on purpose");
-                return Err("no route".into());
-            }
-            std::future::pending().await
+        fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+            Box::pin(async move {
+                self.runs.send(context.term).unwrap();
+                if !std::mem::replace(&mut self.has_failed, true) {
+                    assert!(!self.panics, "on purpose");
+                    return Err("no route".into());
+                }
+                std::future::pending().await
+            })
         }
     }
 

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
+
 use super::config::StartError;
 use super::core::Core;
 use super::handle::Consensus;
@@ -28,20 +30,25 @@ impl Consensus {
     ///
     /// # Errors
     /// The log can't be written.
-    pub async fn declare(
+    pub fn declare(
         &self,
         expect: usize,
         founders: Option<Founders>,
-    ) -> Result<(), StartError> {
-        let core = self.core();
-        let declaration = core.declaration.get_or_init(|| Declaration { expect, founders });
-        let Some(founders) = declaration.founders.as_ref().filter(|_| core.log.is_pristine())
-        else {
-            return Ok(());
-        };
-        let voters: BTreeMap<u64, Member> =
-            founders.servers.iter().map(|server| (server.id, Member::from(server))).collect();
-        core.raft.initialize(voters).await.map_err(|error| StartError::Stopped(error.to_string()))
+    ) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(async move {
+            let core = self.core();
+            let declaration = core.declaration.get_or_init(|| Declaration { expect, founders });
+            let Some(founders) = declaration.founders.as_ref().filter(|_| core.log.is_pristine())
+            else {
+                return Ok(());
+            };
+            let voters: BTreeMap<u64, Member> =
+                founders.servers.iter().map(|server| (server.id, Member::from(server))).collect();
+            core.raft
+                .initialize(voters)
+                .await
+                .map_err(|error| StartError::Stopped(error.to_string()))
+        })
     }
 
     /// This server's `--expect`.

@@ -3,11 +3,15 @@
 //! Most components follow `Consensus::event_views`, not every view of the state: ZooKeeper's
 //! clients write thousands of times a second, which doesn't concern planners, agent streams and
 //! readers of events.
+//!
+//! Methods that reach Raft return boxed futures. The body of an `async fn` is compiled in the package
+//! that awaits it, at that package's level of optimization, and once more in each further one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -18,6 +22,7 @@ use super::formats;
 use super::peers::{CallError, PeerCall, PeerReply, ZkEndpoint};
 use super::proposer::PendingProposal;
 use crate::env::Env;
+use crate::env::opaque::Opaque;
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::model::server::Server;
 use crate::model::time::Timestamp;
@@ -124,12 +129,12 @@ pub struct MemberStatus {
 /// The handle to consensus for other modules. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Consensus {
-    core: Arc<Core>,
+    core: Opaque<Arc<Core>>,
 }
 
 impl Consensus {
     pub(super) fn from_core(core: Arc<Core>) -> Self {
-        Self { core }
+        Self { core: Opaque::new(core) }
     }
 
     pub(super) fn core(&self) -> &Arc<Core> {
@@ -140,15 +145,17 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose(&self, request: Request) -> Result<CommittedReply, ProposeError> {
-        let bytes = self.encoded_any(&request)?;
-        drop(request);
-        let committed = if bytes.len() > REQUEST_BYTES_MAX {
-            Box::pin(self.propose_in_parts(bytes, None)).await?
-        } else {
-            self.propose_encoded(bytes).await?
-        };
-        Ok(self.core.wait_finished(committed).await)
+    pub fn propose(&self, request: Request) -> BoxFuture<'_, Result<CommittedReply, ProposeError>> {
+        Box::pin(async move {
+            let bytes = self.encoded_any(&request)?;
+            drop(request);
+            let committed = if bytes.len() > REQUEST_BYTES_MAX {
+                Box::pin(self.propose_in_parts(bytes, None)).await?
+            } else {
+                self.propose_encoded(bytes).await?
+            };
+            Ok(self.core.wait_finished(committed).await)
+        })
     }
 
     /// Proposes an encoded request that fits into one log entry.
@@ -168,13 +175,18 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose_entry(&self, entry: Bytes) -> Result<CommittedReply, ProposeError> {
-        if entry.len() - codec::FIRST_REQUEST_AT.min(entry.len()) > REQUEST_BYTES_MAX {
-            let request = entry.slice(codec::FIRST_REQUEST_AT..);
-            drop(entry);
-            return Box::pin(self.propose_in_parts(request, None)).await;
-        }
-        self.queue_entry(entry).await
+    pub fn propose_entry(
+        &self,
+        entry: Bytes,
+    ) -> BoxFuture<'_, Result<CommittedReply, ProposeError>> {
+        Box::pin(async move {
+            if entry.len() - codec::FIRST_REQUEST_AT.min(entry.len()) > REQUEST_BYTES_MAX {
+                let request = entry.slice(codec::FIRST_REQUEST_AT..);
+                drop(entry);
+                return Box::pin(self.propose_in_parts(request, None)).await;
+            }
+            self.queue_entry(entry).await
+        })
     }
 
     /// Like [`Consensus::propose_entry`], for an entry that is not sent in parts.
@@ -189,29 +201,31 @@ impl Consensus {
     ///
     /// # Errors
     /// Each request has its own; see [`ProposeError`].
-    pub async fn propose_many(
+    pub fn propose_many(
         &self,
         requests: Vec<Request>,
-    ) -> Vec<Result<CommittedReply, ProposeError>> {
-        let mut answers = Vec::with_capacity(requests.len());
-        for request in &requests {
-            answers.push(match self.encoded(request) {
-                Ok(request) => self.queue(request).await,
-                Err(error) => Err(error),
-            });
-        }
-        let mut outcomes = Vec::with_capacity(answers.len());
-        for answer in answers {
-            let answer = match answer {
-                Ok(answer) => answer.await.unwrap_or_else(|_| Err(stopping())),
-                Err(error) => Err(error),
-            };
-            outcomes.push(match answer {
-                Ok(committed) => Ok(self.core.wait_finished(committed).await),
-                Err(error) => Err(error),
-            });
-        }
-        outcomes
+    ) -> BoxFuture<'_, Vec<Result<CommittedReply, ProposeError>>> {
+        Box::pin(async move {
+            let mut answers = Vec::with_capacity(requests.len());
+            for request in &requests {
+                answers.push(match self.encoded(request) {
+                    Ok(request) => self.queue(request).await,
+                    Err(error) => Err(error),
+                });
+            }
+            let mut outcomes = Vec::with_capacity(answers.len());
+            for answer in answers {
+                let answer = match answer {
+                    Ok(answer) => answer.await.unwrap_or_else(|_| Err(stopping())),
+                    Err(error) => Err(error),
+                };
+                outcomes.push(match answer {
+                    Ok(committed) => Ok(self.core.wait_finished(committed).await),
+                    Err(error) => Err(error),
+                });
+            }
+            outcomes
+        })
     }
 
     /// Encodes a request for a log entry, if all members support its format.
@@ -275,10 +289,12 @@ impl Consensus {
 
     /// Waits until a majority confirms that this server leads. Unlike a linearizable read, this does
     /// not wait for entries that are being applied, which can take seconds.
-    pub async fn confirm_leadership(&self) {
-        while self.core.read_index().await.is_err() {
-            self.core.wait_leader_change(RETRY_DELAY).await;
-        }
+    pub fn confirm_leadership(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            while self.core.read_index().await.is_err() {
+                self.core.wait_leader_change(RETRY_DELAY).await;
+            }
+        })
     }
 
     /// The newest view, and notifications of newer ones.
@@ -344,41 +360,44 @@ impl Consensus {
     }
 
     /// Requests the status of all members.
-    pub async fn servers(&self) -> Vec<MemberStatus> {
-        let asked = self.core.members().into_iter().map(|server| async move {
-            let status = if server.id == self.core.me.id {
-                Some(self.core.status())
-            } else {
-                match self.core.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await {
-                    Ok(PeerReply::Status(status)) => Some(*status),
-                    _ => None,
-                }
-            };
-            (server, status)
-        });
-        let answers = futures::future::join_all(asked).await;
-        let reached = answers.iter().filter(|(_, status)| status.is_some());
-        let reached = reached.map(|(server, _)| server.id).collect();
-        let statuses = answers.into_iter().map(|(server, status)| MemberStatus {
-            role: self.core.role(server.id, &reached),
-            server,
-            last_log_index: status.as_ref().map(|status| status.last_log_index),
-            applied_index: status.as_ref().map(|status| status.applied_index),
-            reachable: status.is_some(),
-            version: status.as_ref().map(|status| status.version.clone()),
-            format: status.as_ref().map(|status| status.format),
-            clock_ahead: status
-                .as_ref()
-                .and_then(|status| Some(self.core.clock_ahead(status.clock_offset?))),
-            controller_errors: status
-                .iter()
-                .flat_map(|status| status.controller_errors.clone())
-                .collect(),
-            zk: status.map(|status| status.zk).unwrap_or_default(),
-        });
-        let mut servers: Vec<_> = statuses.collect();
-        servers.sort_by(|a, b| a.server.name.cmp(&b.server.name));
-        servers
+    pub fn servers(&self) -> BoxFuture<'_, Vec<MemberStatus>> {
+        Box::pin(async move {
+            let asked = self.core.members().into_iter().map(|server| async move {
+                let status = if server.id == self.core.me.id {
+                    Some(self.core.status())
+                } else {
+                    match self.core.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await
+                    {
+                        Ok(PeerReply::Status(status)) => Some(*status),
+                        _ => None,
+                    }
+                };
+                (server, status)
+            });
+            let answers = futures::future::join_all(asked).await;
+            let reached = answers.iter().filter(|(_, status)| status.is_some());
+            let reached = reached.map(|(server, _)| server.id).collect();
+            let statuses = answers.into_iter().map(|(server, status)| MemberStatus {
+                role: self.core.role(server.id, &reached),
+                server,
+                last_log_index: status.as_ref().map(|status| status.last_log_index),
+                applied_index: status.as_ref().map(|status| status.applied_index),
+                reachable: status.is_some(),
+                version: status.as_ref().map(|status| status.version.clone()),
+                format: status.as_ref().map(|status| status.format),
+                clock_ahead: status
+                    .as_ref()
+                    .and_then(|status| Some(self.core.clock_ahead(status.clock_offset?))),
+                controller_errors: status
+                    .iter()
+                    .flat_map(|status| status.controller_errors.clone())
+                    .collect(),
+                zk: status.map(|status| status.zk).unwrap_or_default(),
+            });
+            let mut servers: Vec<_> = statuses.collect();
+            servers.sort_by(|a, b| a.server.name.cmp(&b.server.name));
+            servers
+        })
     }
 
     /// Whether the leader that Raft names is reachable; Raft keeps naming one that is not.
@@ -421,24 +440,26 @@ impl Consensus {
         }
     }
 
-    async fn call_leader(&self, call: PeerCall) -> Result<PeerReply, ProposeError> {
-        let deadline = Instant::now() + self.core.tuning().propose_deadline;
-        let answer = loop {
-            match self.core.handle_call(call.clone(), false).await {
-                // A new leader that is not ready, or a transfer in progress.
-                Err(CallError::NotDone(_)) if Instant::now() < deadline => {
-                    self.core.wait_leader_change(RETRY_DELAY).await;
+    fn call_leader(&self, call: PeerCall) -> BoxFuture<'_, Result<PeerReply, ProposeError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.core.tuning().propose_deadline;
+            let answer = loop {
+                match self.core.handle_call(call.clone(), false).await {
+                    // A new leader that is not ready, or a transfer in progress.
+                    Err(CallError::NotDone(_)) if Instant::now() < deadline => {
+                        self.core.wait_leader_change(RETRY_DELAY).await;
+                    }
+                    answer => break answer,
                 }
-                answer => break answer,
-            }
-        };
-        answer.map_err(|error| match error {
-            CallError::NotDone(message) => ProposeError::NoLeader(message),
-            CallError::Refused(message) => {
-                ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, message))
-            }
-            CallError::Retired(message) => ProposeError::Stopping(message),
-            CallError::Unknown(message) => ProposeError::Unknown(message),
+            };
+            answer.map_err(|error| match error {
+                CallError::NotDone(message) => ProposeError::NoLeader(message),
+                CallError::Refused(message) => {
+                    ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, message))
+                }
+                CallError::Retired(message) => ProposeError::Stopping(message),
+                CallError::Unknown(message) => ProposeError::Unknown(message),
+            })
         })
     }
 

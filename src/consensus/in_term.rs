@@ -2,6 +2,7 @@
 //! the next leader may have decided differently.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::backlog;
@@ -27,18 +28,20 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose_one_in_term(
+    pub fn propose_one_in_term(
         &self,
         term: u64,
         request: Request,
-    ) -> Result<(Reply, u64), ProposeError> {
-        let bytes = self.encoded_any(&request)?;
-        if bytes.len() > REQUEST_BYTES_MAX {
-            drop(request);
-            let committed = Box::pin(self.propose_in_parts(bytes, Some(term))).await?;
-            return Ok((backlog::unmarked(committed.reply), committed.index));
-        }
-        self.propose_one_encoded(term, bytes).await
+    ) -> BoxFuture<'_, Result<(Reply, u64), ProposeError>> {
+        Box::pin(async move {
+            let bytes = self.encoded_any(&request)?;
+            if bytes.len() > REQUEST_BYTES_MAX {
+                drop(request);
+                let committed = Box::pin(self.propose_in_parts(bytes, Some(term))).await?;
+                return Ok((backlog::unmarked(committed.reply), committed.index));
+            }
+            self.propose_one_encoded(term, bytes).await
+        })
     }
 
     /// Like [`Consensus::propose_one_in_term`], for an encoded request that fits into one log entry.
@@ -61,14 +64,16 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`]; the first requests may have been applied.
-    pub async fn propose_in_term(
-        &self,
+    pub fn propose_in_term<'a>(
+        &'a self,
         term: u64,
-        requests: &[Request],
-    ) -> Result<CommittedReplies, ProposeError> {
-        let encoded: Result<Vec<Bytes>, _> =
-            requests.iter().map(|request| self.encoded(request)).collect();
-        self.propose_encoded_in_term(term, &encoded?).await
+        requests: &'a [Request],
+    ) -> BoxFuture<'a, Result<CommittedReplies, ProposeError>> {
+        Box::pin(async move {
+            let encoded: Result<Vec<Bytes>, _> =
+                requests.iter().map(|request| self.encoded(request)).collect();
+            self.propose_encoded_in_term(term, &encoded?).await
+        })
     }
 
     async fn propose_encoded_in_term(

@@ -55,5 +55,4 @@ pub use self::in_term::CommittedReplies;
 pub use self::peers::ZkEndpoint;
 pub use self::raft_log::RaftLog;
 pub use self::runtime::RaftRuntime;
-pub use self::services::{ConsensusServices, RaftService};
 pub use self::start::Storage;

@@ -10,6 +10,7 @@ use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
@@ -32,31 +33,20 @@ use crate::rpc::v1::{
 };
 use crate::state::codec;
 
-/// The services for a server's gRPC listener.
-#[derive(Debug, Clone)]
-pub struct ConsensusServices {
-    /// Raft's own messages.
-    pub raft: RaftServer<RaftService>,
-    /// Other calls between servers.
-    pub cluster: ClusterServer<RaftService>,
-}
-
 /// Implements the services.
 #[derive(Debug, Clone)]
-pub struct RaftService(Arc<Core>);
+struct RaftService(Arc<Core>);
 
-impl ConsensusServices {
-    pub(super) fn new(core: Arc<Core>) -> Self {
-        let service = RaftService(core);
-        Self {
-            raft: RaftServer::new(service.clone())
-                .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX),
-            cluster: ClusterServer::new(service)
-                .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX),
-        }
-    }
+/// The services for a server's gRPC listener: Raft's own messages, and other calls between servers.
+pub(super) fn routes(core: Arc<Core>) -> Routes {
+    let service = RaftService(core);
+    let raft = RaftServer::new(service.clone())
+        .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX);
+    let cluster = ClusterServer::new(service)
+        .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX);
+    Routes::new(raft).add_service(cluster)
 }
 
 fn pack<T: Serialize>(message: &T) -> Result<RaftBytes, Status> {

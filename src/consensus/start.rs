@@ -6,11 +6,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::Raft;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic::service::Routes;
 
 use super::apply_observer::ApplyObserver;
 use super::channels::Channels;
@@ -26,13 +28,12 @@ use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::raft_log::RaftLog;
-use super::services::ConsensusServices;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::{StateMachine, StateMachineDeps};
 use super::state_time::StateTime;
 use super::transport::RaftTransport;
 use super::types::Member;
-use super::{background, fast_failover, formats, large, proposer, reader};
+use super::{background, fast_failover, formats, large, proposer, reader, services};
 use crate::env::Env;
 use crate::env::retry::Backoff;
 use crate::limits::{PROPOSALS_BYTES_MAX, PROPOSALS_MAX, READS_MAX};
@@ -98,7 +99,7 @@ impl Consensus {
         config: Config,
         env: Env,
         metrics: Metrics,
-    ) -> Result<(Self, ConsensusServices), OpenError> {
+    ) -> Result<(Self, Routes), OpenError> {
         let new_id = env.clock.random();
         let storage = Storage::open(&config.data_dir, new_id, metrics.clone()).await?;
         Self::open_on(storage, config, env, metrics).await
@@ -108,113 +109,119 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub async fn open_on(
+    pub fn open_on(
         storage: Storage,
         config: Config,
         env: Env,
         metrics: Metrics,
-    ) -> Result<(Self, ConsensusServices), OpenError> {
-        let cluster_id = Arc::new(AtomicU64::new(storage.identity.cluster_id));
-        let channels = Channels::new(env.members.clone());
-        let peers = GrpcPeers::new(channels.clone(), cluster_id.clone());
-        let offload = env.offload;
-        let time = Arc::new(StateTime::new(env.clock.clone()));
-        let followers = Arc::new(FollowerTracker::default());
-        let network = RaftTransport {
-            channels,
-            cluster_id: cluster_id.clone(),
-            offload,
-            time: time.clone(),
-            followers: followers.clone(),
-        };
-        let raft_config = Arc::new(config.tuning.raft(&config.name)?);
-        let failed = |error: &dyn std::fmt::Display| OpenError::State(error.to_string());
-        let directory = storage.directory;
-        let snapshots = offload.run(move || SnapshotStore::open(directory)).await;
-        let snapshots =
-            snapshots.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
-        let log = RaftLog::new(storage.disk, storage.loaded);
-        let empty = View { state: Arc::new(State::default()), applied_index: 0 };
-        let (publish_view, views) = watch::channel(empty.clone());
-        let (publish_event_views, event_views) = watch::channel(empty);
-        let (publish_leadership, leadership) = watch::channel(Leadership::default());
-        let (publish_checksum, checksums) = watch::channel(VecDeque::new());
-        let (checkpoints, checkpoints_made) = mpsc::channel(1);
-        let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
-        let (readers, reading) = mpsc::channel(READS_MAX);
-        let own_replies = OwnReplies::default();
-        let state_machine = StateMachine::new(StateMachineDeps {
-            snapshots: snapshots.clone(),
-            offload,
-            views: publish_view,
-            event_views: publish_event_views,
-            checkpoints,
-            checkpoint_every: config.tuning.checkpoint_every.max(1),
-            format: config.tuning.format,
-            observer: storage.observer,
-            own_replies: own_replies.clone(),
-            metrics: metrics.clone(),
-        });
-        let id = storage.identity.server_id;
-        let raft = Raft::new(id, raft_config, network, log.clone(), state_machine).await;
-        let raft = match raft {
-            Ok(raft) => raft,
-            Err(error) => {
-                let _ = log.close().await;
-                return Err(failed(&error));
-            }
-        };
-        let turns = config.tuning.batches_in_flight;
-        let core = Arc::new(Core {
-            me: Server {
-                id,
-                name: config.name.clone(),
-                rpc_addr: config.rpc_addr.clone(),
-                api_addr: config.api_addr.clone(),
-            },
-            config,
-            raft,
-            log,
-            snapshots,
-            views,
-            event_views,
-            leadership,
-            checksums,
-            peers: Arc::new(peers),
-            proposals,
-            proposal_bytes: Arc::new(Semaphore::new(PROPOSALS_BYTES_MAX)),
-            batch_permits: Arc::new(Semaphore::new(turns)),
-            large_permit: Semaphore::new(1),
-            own_replies,
-            readers,
-            fatal: watch::Sender::new(None),
-            identity: Mutex::new(storage.identity),
-            cluster_id,
-            followers,
-            last_leader_contact: Mutex::new(Instant::now()),
-            leader_disconnected: Notify::new(),
-            stopping: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-            controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
-            env,
-            time,
-            metrics,
-            zk_endpoint: OnceLock::new(),
-            declaration: OnceLock::new(),
-        });
-        core.tasks.spawn(background::follow_raft(core.clone(), publish_leadership));
-        core.tasks.spawn(proposer::run(core.clone(), proposed));
-        core.tasks.spawn(reader::run(core.clone(), reading));
-        core.tasks.spawn(fast_failover::run(core.clone()));
-        core.tasks.spawn(background::compact(core.clone()));
-        core.tasks.spawn(background::checksum(core.clone(), checkpoints_made, publish_checksum));
-        core.tasks.spawn(background::compare_checksums(core.clone()));
-        core.tasks.spawn(super::clock_watch::run(core.clone()));
-        core.tasks.spawn(formats::raise(core.clone()));
-        core.tasks.spawn(super::backlog::drain(core.clone()));
-        core.tasks.spawn(large::drop_abandoned(core.clone()));
-        let services = ConsensusServices::new(core.clone());
-        Ok((Self::from_core(core), services))
+    ) -> BoxFuture<'static, Result<(Self, Routes), OpenError>> {
+        Box::pin(async move {
+            let cluster_id = Arc::new(AtomicU64::new(storage.identity.cluster_id));
+            let channels = Channels::new(env.members.clone());
+            let peers = GrpcPeers::new(channels.clone(), cluster_id.clone());
+            let offload = env.offload;
+            let time = Arc::new(StateTime::new(env.clock.clone()));
+            let followers = Arc::new(FollowerTracker::default());
+            let network = RaftTransport {
+                channels,
+                cluster_id: cluster_id.clone(),
+                offload,
+                time: time.clone(),
+                followers: followers.clone(),
+            };
+            let raft_config = Arc::new(config.tuning.raft(&config.name)?);
+            let failed = |error: &dyn std::fmt::Display| OpenError::State(error.to_string());
+            let directory = storage.directory;
+            let snapshots = offload.run(move || SnapshotStore::open(directory)).await;
+            let snapshots =
+                snapshots.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+            let log = RaftLog::new(storage.disk, storage.loaded);
+            let empty = View { state: Arc::new(State::default()), applied_index: 0 };
+            let (publish_view, views) = watch::channel(empty.clone());
+            let (publish_event_views, event_views) = watch::channel(empty);
+            let (publish_leadership, leadership) = watch::channel(Leadership::default());
+            let (publish_checksum, checksums) = watch::channel(VecDeque::new());
+            let (checkpoints, checkpoints_made) = mpsc::channel(1);
+            let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
+            let (readers, reading) = mpsc::channel(READS_MAX);
+            let own_replies = OwnReplies::default();
+            let state_machine = StateMachine::new(StateMachineDeps {
+                snapshots: snapshots.clone(),
+                offload,
+                views: publish_view,
+                event_views: publish_event_views,
+                checkpoints,
+                checkpoint_every: config.tuning.checkpoint_every.max(1),
+                format: config.tuning.format,
+                observer: storage.observer,
+                own_replies: own_replies.clone(),
+                metrics: metrics.clone(),
+            });
+            let id = storage.identity.server_id;
+            let raft = Raft::new(id, raft_config, network, log.clone(), state_machine).await;
+            let raft = match raft {
+                Ok(raft) => raft,
+                Err(error) => {
+                    let _ = log.close().await;
+                    return Err(failed(&error));
+                }
+            };
+            let turns = config.tuning.batches_in_flight;
+            let core = Arc::new(Core {
+                me: Server {
+                    id,
+                    name: config.name.clone(),
+                    rpc_addr: config.rpc_addr.clone(),
+                    api_addr: config.api_addr.clone(),
+                },
+                config,
+                raft,
+                log,
+                snapshots,
+                views,
+                event_views,
+                leadership,
+                checksums,
+                peers: Arc::new(peers),
+                proposals,
+                proposal_bytes: Arc::new(Semaphore::new(PROPOSALS_BYTES_MAX)),
+                batch_permits: Arc::new(Semaphore::new(turns)),
+                large_permit: Semaphore::new(1),
+                own_replies,
+                readers,
+                fatal: watch::Sender::new(None),
+                identity: Mutex::new(storage.identity),
+                cluster_id,
+                followers,
+                last_leader_contact: Mutex::new(Instant::now()),
+                leader_disconnected: Notify::new(),
+                stopping: CancellationToken::new(),
+                tasks: TaskTracker::new(),
+                controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
+                env,
+                time,
+                metrics,
+                zk_endpoint: OnceLock::new(),
+                declaration: OnceLock::new(),
+            });
+            core.tasks.spawn(background::follow_raft(core.clone(), publish_leadership));
+            core.tasks.spawn(proposer::run(core.clone(), proposed));
+            core.tasks.spawn(reader::run(core.clone(), reading));
+            core.tasks.spawn(fast_failover::run(core.clone()));
+            core.tasks.spawn(background::compact(core.clone()));
+            core.tasks.spawn(background::checksum(
+                core.clone(),
+                checkpoints_made,
+                publish_checksum,
+            ));
+            core.tasks.spawn(background::compare_checksums(core.clone()));
+            core.tasks.spawn(super::clock_watch::run(core.clone()));
+            core.tasks.spawn(formats::raise(core.clone()));
+            core.tasks.spawn(super::backlog::drain(core.clone()));
+            core.tasks.spawn(large::drop_abandoned(core.clone()));
+            let services = services::routes(core.clone());
+            Ok((Self::from_core(core), services))
+        })
     }
 
     /// Starts to take part in the cluster. With an empty directory, it creates or joins one, and
@@ -222,48 +229,54 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start(&self) -> Result<(), StartError> {
-        let core = self.core();
-        let started = tokio::select! {
-            biased;
-            () = core.stopping.cancelled() => {
-                Err(StartError::Stopped("shutdown requested".to_owned()))
+    pub fn start(&self) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(async move {
+            let core = self.core();
+            let started = tokio::select! {
+                biased;
+                () = core.stopping.cancelled() => {
+                    Err(StartError::Stopped("shutdown requested".to_owned()))
+                }
+                message = self.fatal() => Err(StartError::Stopped(message)),
+                started = core.start() => started,
+            };
+            if started.is_ok() {
+                core.tasks.spawn(background::maintain_membership(core.clone()));
             }
-            message = self.fatal() => Err(StartError::Stopped(message)),
-            started = core.start() => started,
-        };
-        if started.is_ok() {
-            core.tasks.spawn(background::maintain_membership(core.clone()));
-        }
-        started
+            started
+        })
     }
 
     /// Stops cleanly: transfers leadership, completes what is in flight, and closes the log.
-    pub async fn shutdown(&self) {
-        let core = self.core();
-        if core.is_leader() && core.membership().voter_ids().count() > 1 {
-            match core.transfer("").await {
-                Ok(_) => {}
-                Err(error) => tracing::warn!(%error, "leadership could not be transferred"),
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let core = self.core();
+            if core.is_leader() && core.membership().voter_ids().count() > 1 {
+                match core.transfer("").await {
+                    Ok(_) => {}
+                    Err(error) => tracing::warn!(%error, "leadership could not be transferred"),
+                }
             }
-        }
-        self.stop_at_once().await;
+            self.stop_at_once().await;
+        })
     }
 
     /// Stops without transferring leadership.
-    pub async fn stop_at_once(&self) {
-        let core = self.core();
-        core.stopping.cancel();
-        core.tasks.close();
-        if let Err(error) = core.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not stop cleanly");
-        }
-        if tokio::time::timeout(STOP_TIMEOUT, core.tasks.wait()).await.is_err() {
-            tracing::warn!("some tasks of consensus did not end in time");
-        }
-        if let Err(error) = core.log.close().await {
-            tracing::warn!(%error, "the log could not be closed cleanly");
-        }
+    pub fn stop_at_once(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let core = self.core();
+            core.stopping.cancel();
+            core.tasks.close();
+            if let Err(error) = core.raft.shutdown().await {
+                tracing::warn!(%error, "Raft did not stop cleanly");
+            }
+            if tokio::time::timeout(STOP_TIMEOUT, core.tasks.wait()).await.is_err() {
+                tracing::warn!("some tasks of consensus did not end in time");
+            }
+            if let Err(error) = core.log.close().await {
+                tracing::warn!(%error, "the log could not be closed cleanly");
+            }
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -61,35 +62,41 @@ impl NatsEndpoint {
     }
 
     /// Serves clients until the server stops.
-    pub async fn serve(self: Arc<Self>, mut listener: Listener, context: Context) {
-        let connections = TaskTracker::new();
-        loop {
-            let accepted = tokio::select! {
-                () = self.stop.cancelled() => break,
-                accepted = listener.accept() => accepted,
-            };
-            let (stream, from) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "can't accept a NATS connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+    pub fn serve(
+        self: Arc<Self>,
+        mut listener: Listener,
+        context: Context,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let connections = TaskTracker::new();
+            loop {
+                let accepted = tokio::select! {
+                    () = self.stop.cancelled() => break,
+                    accepted = listener.accept() => accepted,
+                };
+                let (stream, from) = match accepted {
+                    Ok(accepted) => accepted,
+                    Err(error) => {
+                        tracing::warn!(%error, "can't accept a NATS connection");
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                        continue;
+                    }
+                };
+                let permit = context.connection_permit(from.ip());
+                if permit.is_none() || connections.len() >= NATS_CONNECTIONS_MAX {
+                    tracing::debug!(%from, "closed a NATS connection: there are too many");
                     continue;
                 }
-            };
-            let permit = context.connection_permit(from.ip());
-            if permit.is_none() || connections.len() >= NATS_CONNECTIONS_MAX {
-                tracing::debug!(%from, "closed a NATS connection: there are too many");
-                continue;
+                let (endpoint, context) = (self.clone(), context.clone());
+                connections.spawn(async move {
+                    connection::serve(endpoint, context, stream, from).await;
+                    drop(permit);
+                });
             }
-            let (endpoint, context) = (self.clone(), context.clone());
-            connections.spawn(async move {
-                connection::serve(endpoint, context, stream, from).await;
-                drop(permit);
-            });
-        }
-        drop(listener);
-        connections.close();
-        connections.wait().await;
+            drop(listener);
+            connections.close();
+            connections.wait().await;
+        })
     }
 
     pub(crate) fn router(&self) -> MutexGuard<'_, Router> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -53,21 +54,23 @@ impl Controller for PeerDialer {
     const NAME: &'static str = "nats";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let mut tasks: BTreeMap<String, AbortOnDropHandle<()>> = BTreeMap::new();
-        loop {
-            let (me, mut members) = (self.0.consensus.me().id, self.0.consensus.members());
-            members.retain(|server| server.id > me);
-            tasks.retain(|addr, task| {
-                !task.is_finished() && members.iter().any(|server| server.rpc_addr == *addr)
-            });
-            for server in members {
-                tasks.entry(server.rpc_addr).or_insert_with_key(|addr| {
-                    AbortOnDropHandle::new(tokio::spawn(dial(self.0.clone(), addr.clone())))
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut tasks: BTreeMap<String, AbortOnDropHandle<()>> = BTreeMap::new();
+            loop {
+                let (me, mut members) = (self.0.consensus.me().id, self.0.consensus.members());
+                members.retain(|server| server.id > me);
+                tasks.retain(|addr, task| {
+                    !task.is_finished() && members.iter().any(|server| server.rpc_addr == *addr)
                 });
+                for server in members {
+                    tasks.entry(server.rpc_addr).or_insert_with_key(|addr| {
+                        AbortOnDropHandle::new(tokio::spawn(dial(self.0.clone(), addr.clone())))
+                    });
+                }
+                sleep(RETRY_DELAY).await;
             }
-            sleep(RETRY_DELAY).await;
-        }
+        })
     }
 }
 

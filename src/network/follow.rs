@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use orch_env::retry::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -44,36 +45,42 @@ pub struct ServiceSource {
 }
 
 /// Follows the servers until `stop`.
-pub async fn follow(source: ServiceSource, services: Services, stop: CancellationToken) {
-    let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
-    let mut save_at: Option<Instant> = None;
-    loop {
-        let mut servers = source.servers.borrow().clone();
-        let known = services.read().servers.clone();
-        servers.extend(
-            known.into_iter().filter(|server| !servers.contains(server)).collect::<Vec<_>>(),
-        );
-        let turn = source.clock.random() as usize % servers.len().max(1);
-        if let Some(server) = servers.get(turn) {
-            let began = Instant::now();
-            let ended = tokio::select! {
-                ended = follow_server(&source, &services, server, &mut save_at) => ended,
-                () = stop.cancelled() => break,
-            };
-            let why = ended.err().unwrap_or_else(|| "the server ended the stream".to_owned());
-            tracing::debug!(server, why, "services are not followed");
-            // There may be no server when this process starts again.
-            if save_at.take().is_some() {
-                save(&source, &services).await;
+pub fn follow(
+    source: ServiceSource,
+    services: Services,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+        let mut save_at: Option<Instant> = None;
+        loop {
+            let mut servers = source.servers.borrow().clone();
+            let known = services.read().servers.clone();
+            servers.extend(
+                known.into_iter().filter(|server| !servers.contains(server)).collect::<Vec<_>>(),
+            );
+            let turn = source.clock.random() as usize % servers.len().max(1);
+            if let Some(server) = servers.get(turn) {
+                let began = Instant::now();
+                let ended = tokio::select! {
+                    ended = follow_server(&source, &services, server, &mut save_at) => ended,
+                    () = stop.cancelled() => break,
+                };
+                let why = ended.err().unwrap_or_else(|| "the server ended the stream".to_owned());
+                tracing::debug!(server, why, "services are not followed");
+                // There may be no server when this process starts again.
+                if save_at.take().is_some() {
+                    save(&source, &services).await;
+                }
+                backoff.reset_after(began.elapsed());
             }
-            backoff.reset_after(began.elapsed());
+            tokio::select! {
+                () = backoff.wait() => {}
+                () = stop.cancelled() => break,
+            }
         }
-        tokio::select! {
-            () = backoff.wait() => {}
-            () = stop.cancelled() => break,
-        }
-    }
-    save(&source, &services).await;
+        save(&source, &services).await;
+    })
 }
 
 /// One stream, from connecting to its end. `save_at` is when the copy is written next, if it has changed.

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tokio::sync::watch;
@@ -119,27 +120,29 @@ impl<R: AuditReceiver> Controller for AuditExporter<R> {
     const NAME: &'static str = R::CONTROLLER;
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let mut backoff = Backoff::new(POLL_INTERVAL, RETRY_DELAY_MAX);
-        let mut last_error = None;
-        loop {
-            if let Err(error) = self.send_new_rows().await {
-                let message = format!("can't send the audit log to its {}: {error}", R::NAME);
-                // Another cause may need another remedy.
-                if last_error.as_ref() != Some(&message) {
-                    tracing::warn!("{message}; retrying");
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut backoff = Backoff::new(POLL_INTERVAL, RETRY_DELAY_MAX);
+            let mut last_error = None;
+            loop {
+                if let Err(error) = self.send_new_rows().await {
+                    let message = format!("can't send the audit log to its {}: {error}", R::NAME);
+                    // Another cause may need another remedy.
+                    if last_error.as_ref() != Some(&message) {
+                        tracing::warn!("{message}; retrying");
+                    }
+                    context.failed(last_error.insert(message));
+                    backoff.wait().await;
+                    continue;
                 }
-                context.failed(last_error.insert(message));
-                backoff.wait().await;
-                continue;
+                if last_error.take().is_some() {
+                    tracing::info!("the audit log reaches its {} again", R::NAME);
+                    context.recovered();
+                    backoff.reset();
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            if last_error.take().is_some() {
-                tracing::info!("the audit log reaches its {} again", R::NAME);
-                context.recovered();
-                backoff.reset();
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        })
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use futures::future::BoxFuture;
+
 use crate::agent::measurements::next_point;
 use crate::api;
 use crate::clock::SharedClock;
@@ -78,15 +80,17 @@ impl Controller for ServerSampler {
     const NAME: &'static str = "server-metrics";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        loop {
-            let at = next_point(&self.api.clock).await;
-            let sampler = self.clone();
-            match tokio::task::spawn_blocking(move || sampler.record(at)).await {
-                Ok(Ok(())) => context.recovered(),
-                Ok(Err(error)) => context.failed(error),
-                Err(error) => context.failed(error),
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            loop {
+                let at = next_point(&self.api.clock).await;
+                let sampler = self.clone();
+                match tokio::task::spawn_blocking(move || sampler.record(at)).await {
+                    Ok(Ok(())) => context.recovered(),
+                    Ok(Err(error)) => context.failed(error),
+                    Err(error) => context.failed(error),
+                }
             }
-        }
+        })
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use rustls::server::ResolvesServerCert;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -272,8 +273,7 @@ impl Server {
             .nats_addr
             .map(|addr| NatsEndpoint::start(&consensus, addr, &supervisor, &listeners));
         let nats_addr = nats_endpoint.as_ref().map(|endpoint| endpoint.client_addr.clone());
-        let routes = Routes::new(services.raft)
-            .add_service(services.cluster)
+        let routes = services
             .add_service(agents)
             .add_service(server::EndpointService::service(consensus.clone(), planners.clone()))
             .add_service(measurements)
@@ -494,21 +494,24 @@ impl Controller for UpgradeConfirmation {
     const NAME: &'static str = "upgrade";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        while self.consensus.read(consensus::Consistency::Linearizable).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        let dir = self.programs.dir().display();
-        match self.programs.settle() {
-            Ok(true) => tracing::info!("this is the program in {dir}, not the installed one"),
-            Ok(false) => {}
-            Err(error) => {
-                let message = format!("{dir}: {error}; a restart may bring back the old program");
-                tracing::error!("{message}");
-                context.failed(message);
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            while self.consensus.read(consensus::Consistency::Linearizable).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
             }
-        }
-        Ok(())
+            let dir = self.programs.dir().display();
+            match self.programs.settle() {
+                Ok(true) => tracing::info!("this is the program in {dir}, not the installed one"),
+                Ok(false) => {}
+                Err(error) => {
+                    let message =
+                        format!("{dir}: {error}; a restart may bring back the old program");
+                    tracing::error!("{message}");
+                    context.failed(message);
+                }
+            }
+            Ok(())
+        })
     }
 }
 

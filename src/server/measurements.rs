@@ -17,7 +17,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::{Stream, StreamExt as _};
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -77,9 +77,11 @@ impl Controller for StateSampler {
     const NAME: &'static str = "measurements";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        self.0.sample_loop(context).await;
-        Ok(())
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            self.0.sample_loop(context).await;
+            Ok(())
+        })
     }
 }
 

@@ -63,7 +63,7 @@ async fn open_at(
         .map_err(|error| error.to_string())?;
     let listener = tokio::spawn(async move {
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-        let server = Server::builder().add_service(services.raft).add_service(services.cluster);
+        let server = Server::builder().add_routes(services);
         let _ = server.serve_with_incoming(incoming).await;
     });
     Ok(TestServer { consensus, addr, listener })

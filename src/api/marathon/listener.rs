@@ -9,6 +9,7 @@ use axum::http::header::RETRY_AFTER;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 use tower_http::catch_panic::CatchPanicLayer;
 
@@ -51,38 +52,44 @@ pub(super) struct MarathonListener {
 }
 
 /// Serves Marathon's API until `context.stop`.
-pub async fn serve_marathon(listener: Listener, context: Context, config: Config) {
-    let api = context.consensus.me().api_addr;
-    let host = api.rsplit_once(':').map_or(api.as_str(), |(host, _)| host);
-    let address = if config.addr.ip().is_unspecified() {
-        format!("{host}:{}", config.addr.port())
-    } else {
-        config.addr.to_string()
-    };
-    let shared = Arc::new(MarathonListener {
-        context: context.clone(),
-        config,
-        address,
-        draft_lock: tokio::sync::Mutex::default(),
-        large_draft_lock: tokio::sync::Mutex::default(),
-        origins: Origins::new(&context).under_any_name(),
-        recorded_at: Mutex::default(),
-    });
-    let _announcing = AbortOnDropHandle::new(tokio::spawn(announce(shared.clone())));
-    let router = Router::new()
-        .route("/v2/{*path}", any(route::dispatch))
-        .fallback(route::dispatch)
-        .layer(CatchPanicLayer::custom(guard::after_panic))
-        .layer(from_fn_with_state(shared.clone(), admit))
-        .layer(from_fn_with_state(context.clone(), audit::record))
-        .layer(from_fn_with_state(
-            (context.clone(), config.anonymous),
-            guard::identify_marathon_client,
-        ))
-        .layer(from_fn_with_state(context.clone(), guard::measure))
-        .with_state(shared);
-    let router = crate::traces::with_spans(router, &context);
-    listen(listener, context, router, IdlePolicy::Close).await;
+pub fn serve_marathon(
+    listener: Listener,
+    context: Context,
+    config: Config,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let api = context.consensus.me().api_addr;
+        let host = api.rsplit_once(':').map_or(api.as_str(), |(host, _)| host);
+        let address = if config.addr.ip().is_unspecified() {
+            format!("{host}:{}", config.addr.port())
+        } else {
+            config.addr.to_string()
+        };
+        let shared = Arc::new(MarathonListener {
+            context: context.clone(),
+            config,
+            address,
+            draft_lock: tokio::sync::Mutex::default(),
+            large_draft_lock: tokio::sync::Mutex::default(),
+            origins: Origins::new(&context).under_any_name(),
+            recorded_at: Mutex::default(),
+        });
+        let _announcing = AbortOnDropHandle::new(tokio::spawn(announce(shared.clone())));
+        let router = Router::new()
+            .route("/v2/{*path}", any(route::dispatch))
+            .fallback(route::dispatch)
+            .layer(CatchPanicLayer::custom(guard::after_panic))
+            .layer(from_fn_with_state(shared.clone(), admit))
+            .layer(from_fn_with_state(context.clone(), audit::record))
+            .layer(from_fn_with_state(
+                (context.clone(), config.anonymous),
+                guard::identify_marathon_client,
+            ))
+            .layer(from_fn_with_state(context.clone(), guard::measure))
+            .with_state(shared);
+        let router = crate::traces::with_spans(router, &context);
+        listen(listener, context, router, IdlePolicy::Close).await;
+    })
 }
 
 /// Records this server's address, which other servers report while it leads.

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use crate::api::audit::details::AuditDetails;
@@ -104,37 +105,39 @@ impl Controller for MesosDiscovery {
     const NAME: &'static str = "mesos-discovery";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let (mut leadership, mut logged) = (self.0.leadership(), None);
-        loop {
-            let now = leadership.borrow_and_update().clone();
-            let state = self.0.views().borrow().state.clone();
-            let path = self.zk_path().filter(|_| now.ready);
-            let conflict = path.and_then(|path| state.master_znode_conflict(path));
-            if std::mem::replace(&mut logged, conflict) != conflict && conflict.is_some() {
-                tracing::warn!(
-                    path,
-                    reason = conflict,
-                    "--mesos-zk-path: the znode is not written"
-                );
-            }
-            if now.leader.is_some() && state.format() >= THIRD {
-                for change in self.changes(&state, now.ready) {
-                    // Other errors come from a change of the leader; the next round repeats it.
-                    if let Err(ProposeError::Rejected(error)) =
-                        self.0.propose(Command::from(change).into()).await
-                    {
-                        return Err(error.into());
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (mut leadership, mut logged) = (self.0.leadership(), None);
+            loop {
+                let now = leadership.borrow_and_update().clone();
+                let state = self.0.views().borrow().state.clone();
+                let path = self.zk_path().filter(|_| now.ready);
+                let conflict = path.and_then(|path| state.master_znode_conflict(path));
+                if std::mem::replace(&mut logged, conflict) != conflict && conflict.is_some() {
+                    tracing::warn!(
+                        path,
+                        reason = conflict,
+                        "--mesos-zk-path: the znode is not written"
+                    );
+                }
+                if now.leader.is_some() && state.format() >= THIRD {
+                    for change in self.changes(&state, now.ready) {
+                        // Other errors come from a change of the leader; the next round repeats it.
+                        if let Err(ProposeError::Rejected(error)) =
+                            self.0.propose(Command::from(change).into()).await
+                        {
+                            return Err(error.into());
+                        }
                     }
                 }
+                let is_unused = self.1.is_none() && self.changes(&state, now.ready).is_empty();
+                drop(state);
+                let interval = if is_unused { Duration::MAX } else { POLL_INTERVAL };
+                if let Ok(Err(_)) = tokio::time::timeout(interval, leadership.changed()).await {
+                    return Ok(());
+                }
             }
-            let is_unused = self.1.is_none() && self.changes(&state, now.ready).is_empty();
-            drop(state);
-            let interval = if is_unused { Duration::MAX } else { POLL_INTERVAL };
-            if let Ok(Err(_)) = tokio::time::timeout(interval, leadership.changed()).await {
-                return Ok(());
-            }
-        }
+        })
     }
 }
 

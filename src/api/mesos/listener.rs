@@ -13,6 +13,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 use tower_http::catch_panic::CatchPanicLayer;
@@ -48,35 +49,42 @@ pub(super) struct MesosListener {
 }
 
 /// Serves Mesos' API until `context.stop`.
-pub async fn serve_mesos(listener: Listener, context: Context, config: MesosConfig) {
-    let shared = Arc::new(MesosListener {
-        context: context.clone(),
-        scheduler: Scheduler::new(context.clone()),
-        address: MasterAddress::own(&context.consensus, &config),
-        started_at: context.clock.now(),
-        origins: Origins::new(&context).under_any_name(),
-        config,
-    });
-    let _scheduler = AbortOnDropHandle::new(tokio::spawn(shared.scheduler.clone().run()));
-    let mut router = Router::new();
-    for prefix in ["", "/master"] {
-        router = router.route(&format!("{prefix}{SCHEDULER_PATH}"), post(call));
-        for (name, handler) in reads::routes().into_iter().chain([("redirect", get(redirect))]) {
-            router = router
-                .route(&format!("{prefix}/{name}.json"), handler.clone())
-                .route(&format!("{prefix}/{name}"), handler);
+pub fn serve_mesos(
+    listener: Listener,
+    context: Context,
+    config: MesosConfig,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let shared = Arc::new(MesosListener {
+            context: context.clone(),
+            scheduler: Scheduler::new(context.clone()),
+            address: MasterAddress::own(&context.consensus, &config),
+            started_at: context.clock.now(),
+            origins: Origins::new(&context).under_any_name(),
+            config,
+        });
+        let _scheduler = AbortOnDropHandle::new(tokio::spawn(shared.scheduler.clone().run()));
+        let mut router = Router::new();
+        for prefix in ["", "/master"] {
+            router = router.route(&format!("{prefix}{SCHEDULER_PATH}"), post(call));
+            for (name, handler) in reads::routes().into_iter().chain([("redirect", get(redirect))])
+            {
+                router = router
+                    .route(&format!("{prefix}/{name}.json"), handler.clone())
+                    .route(&format!("{prefix}/{name}"), handler);
+            }
         }
-    }
-    let router = router
-        .fallback(unknown_route)
-        .layer(CatchPanicLayer::custom(guard::after_panic))
-        .layer(from_fn_with_state(shared.clone(), admit))
-        .layer(from_fn_with_state(context.clone(), audit::record))
-        .layer(from_fn_with_state(shared.clone(), identify))
-        .layer(from_fn_with_state(context.clone(), guard::measure))
-        .with_state(shared);
-    let router = crate::traces::with_spans(router, &context);
-    listen(listener, context, router, IdlePolicy::KeepOwned).await;
+        let router = router
+            .fallback(unknown_route)
+            .layer(CatchPanicLayer::custom(guard::after_panic))
+            .layer(from_fn_with_state(shared.clone(), admit))
+            .layer(from_fn_with_state(context.clone(), audit::record))
+            .layer(from_fn_with_state(shared.clone(), identify))
+            .layer(from_fn_with_state(context.clone(), guard::measure))
+            .with_state(shared);
+        let router = crate::traces::with_spans(router, &context);
+        listen(listener, context, router, IdlePolicy::KeepOwned).await;
+    })
 }
 
 async fn identify(

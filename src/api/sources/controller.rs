@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -29,47 +30,50 @@ impl Controller for SourceController {
     const NAME: &'static str = "sources";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let (mut views, mut known) = (self.0.consensus.event_views(), SourceTable::default());
-        let (mut tasks, fetches) = (JoinSet::new(), Arc::new(Semaphore::new(CONCURRENT_FETCHES)));
-        let mut workers = BTreeMap::<SourceId, (watch::Sender<()>, AbortHandle)>::new();
-        loop {
-            let table = views.borrow_and_update().state.sources().clone();
-            if !table.is_same(&known) {
-                for (id, _) in known.all().filter(|(id, _)| table.get(id).is_none()) {
-                    if let Some((_, task)) = workers.remove(id) {
-                        task.abort();
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (mut views, mut known) = (self.0.consensus.event_views(), SourceTable::default());
+            let (mut tasks, fetches) =
+                (JoinSet::new(), Arc::new(Semaphore::new(CONCURRENT_FETCHES)));
+            let mut workers = BTreeMap::<SourceId, (watch::Sender<()>, AbortHandle)>::new();
+            loop {
+                let table = views.borrow_and_update().state.sources().clone();
+                if !table.is_same(&known) {
+                    for (id, _) in known.all().filter(|(id, _)| table.get(id).is_none()) {
+                        if let Some((_, task)) = workers.remove(id) {
+                            task.abort();
+                        }
+                    }
+                    for (id, source) in table.all() {
+                        if known.get(id).is_some_and(|old| Arc::ptr_eq(old, source)) {
+                            continue;
+                        }
+                        let (sender, _) = workers.entry(id.clone()).or_insert_with(|| {
+                            let (sender, changes) = watch::channel(());
+                            let worker = SourceWorker {
+                                context: self.0.clone(),
+                                id: id.clone(),
+                                term: context.term,
+                                changes,
+                            };
+                            let syncs = sync::run(worker.clone(), fetches.clone());
+                            let syncs = futures::future::join(syncs, previews::run(worker.clone()));
+                            (sender, tasks.spawn(futures::future::join(poll::run(worker), syncs)))
+                        });
+                        sender.send_replace(());
+                    }
+                    known = table;
+                }
+                tokio::select! {
+                    changed = views.changed() => if changed.is_err() { return Ok(()) },
+                    Some(ended) = tasks.join_next() => {
+                        if ended.is_err_and(|error| error.is_panic()) {
+                            return Err("the task of a source has panicked".into());
+                        }
                     }
                 }
-                for (id, source) in table.all() {
-                    if known.get(id).is_some_and(|old| Arc::ptr_eq(old, source)) {
-                        continue;
-                    }
-                    let (sender, _) = workers.entry(id.clone()).or_insert_with(|| {
-                        let (sender, changes) = watch::channel(());
-                        let worker = SourceWorker {
-                            context: self.0.clone(),
-                            id: id.clone(),
-                            term: context.term,
-                            changes,
-                        };
-                        let syncs = sync::run(worker.clone(), fetches.clone());
-                        let syncs = futures::future::join(syncs, previews::run(worker.clone()));
-                        (sender, tasks.spawn(futures::future::join(poll::run(worker), syncs)))
-                    });
-                    sender.send_replace(());
-                }
-                known = table;
             }
-            tokio::select! {
-                changed = views.changed() => if changed.is_err() { return Ok(()) },
-                Some(ended) = tasks.join_next() => {
-                    if ended.is_err_and(|error| error.is_panic()) {
-                        return Err("the task of a source has panicked".into());
-                    }
-                }
-            }
-        }
+        })
     }
 }
 

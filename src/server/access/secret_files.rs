@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::auth::config::Config;
@@ -31,39 +32,42 @@ impl Controller for SecretFilesController {
     const NAME: &'static str = "secret-files";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let mut views = self.consensus.views();
-        if views.wait_for(|view| view.state.access().signer().is_some()).await.is_err() {
-            return Ok(());
-        }
-        let raised = async { views.wait_for(|view| view.state.format() >= THIRD).await.is_ok() };
-        let _ = tokio::time::timeout(FORMAT_TIMEOUT, raised).await;
-        let (mut logged, mut pruned) = (None, Instant::now());
-        loop {
-            let declared = self.declare_token().await;
-            let warning = match self.config.check_secret_files().and(declared) {
-                Ok(warning) => {
-                    context.recovered();
-                    warning.map(str::to_owned)
-                }
-                Err(error) => {
-                    context.failed(&error);
-                    Some(error)
-                }
-            };
-            if warning != logged {
-                if let Some(warning) = &warning {
-                    tracing::warn!("{warning}");
-                }
-                logged = warning;
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut views = self.consensus.views();
+            if views.wait_for(|view| view.state.access().signer().is_some()).await.is_err() {
+                return Ok(());
             }
-            if self.config.agent_secret.is_some() && pruned.elapsed() >= PRUNE_INTERVAL {
-                let view = views.borrow().clone();
-                self.connections.retain_expiries(|one| view.state.node_state_of(one).is_some());
-                pruned = Instant::now();
+            let raised =
+                async { views.wait_for(|view| view.state.format() >= THIRD).await.is_ok() };
+            let _ = tokio::time::timeout(FORMAT_TIMEOUT, raised).await;
+            let (mut logged, mut pruned) = (None, Instant::now());
+            loop {
+                let declared = self.declare_token().await;
+                let warning = match self.config.check_secret_files().and(declared) {
+                    Ok(warning) => {
+                        context.recovered();
+                        warning.map(str::to_owned)
+                    }
+                    Err(error) => {
+                        context.failed(&error);
+                        Some(error)
+                    }
+                };
+                if warning != logged {
+                    if let Some(warning) = &warning {
+                        tracing::warn!("{warning}");
+                    }
+                    logged = warning;
+                }
+                if self.config.agent_secret.is_some() && pruned.elapsed() >= PRUNE_INTERVAL {
+                    let view = views.borrow().clone();
+                    self.connections.retain_expiries(|one| view.state.node_state_of(one).is_some());
+                    pruned = Instant::now();
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        })
     }
 }
 

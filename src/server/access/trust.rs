@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -82,11 +83,15 @@ impl Controller for TrustController {
     const NAME: &'static str = "certificates";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        if let Err(error) = self.manager.follow(self.vault.consensus().clone(), &self.vault).await {
-            self.fatal.send_replace(Some(error.to_string()));
-        }
-        Ok(())
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            if let Err(error) =
+                self.manager.follow(self.vault.consensus().clone(), &self.vault).await
+            {
+                self.fatal.send_replace(Some(error.to_string()));
+            }
+            Ok(())
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use imbl::OrdMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -180,18 +181,21 @@ impl Controller for HubController {
     const NAME: &'static str = "agents";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        // After a panic it is unknown what agents have received; they get everything again.
-        if self.hub.term.take().is_some() {
-            self.hub.end_all(&Status::unavailable("the agent streams were reset; connect again"));
-        }
-        let consensus = self.hub.consensus.clone();
-        tokio::select! {
-            biased;
-            () = reports::run(&consensus, &mut self.reported) => {}
-            () = self.hub.run(&mut self.events) => {}
-        }
-        Ok(())
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            // After a panic it is unknown what agents have received; they get everything again.
+            if self.hub.term.take().is_some() {
+                self.hub
+                    .end_all(&Status::unavailable("the agent streams were reset; connect again"));
+            }
+            let consensus = self.hub.consensus.clone();
+            tokio::select! {
+                biased;
+                () = reports::run(&consensus, &mut self.reported) => {}
+                () = self.hub.run(&mut self.events) => {}
+            }
+            Ok(())
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::select_all;
+use futures::future::{BoxFuture, select_all};
 use tokio::time::sleep;
 
 use super::builtin::{BuiltinEvaluator, BuiltinRule, Condition, RULES};
@@ -37,16 +37,18 @@ impl Controller for AlertController {
     const NAME: &'static str = "alerts";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let mut builtin = Vec::new();
-        for rule in RULES {
-            builtin.push(Box::pin(self.run_builtin(rule, context.term)));
-        }
-        tokio::select! {
-            biased;
-            ended = run_files(self, context.term) => ended,
-            _ = select_all(builtin) => Ok(()),
-        }
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut builtin = Vec::new();
+            for rule in RULES {
+                builtin.push(Box::pin(self.run_builtin(rule, context.term)));
+            }
+            tokio::select! {
+                biased;
+                ended = run_files(self, context.term) => ended,
+                _ = select_all(builtin) => Ok(()),
+            }
+        })
     }
 }
 

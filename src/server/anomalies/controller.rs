@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::monitor::{AnomalyMonitor, SeriesSource, is_watched};
@@ -39,40 +40,43 @@ impl Controller for AnomalyController {
     const NAME: &'static str = "anomalies";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let Self { consensus, history } = &*self;
-        let queue = WorkQueue::new(consensus.env().offload, 1);
-        let (mut kept, mut pause) = (AnomalyMonitor::default(), INTERVAL);
-        loop {
-            sleep(std::mem::replace(&mut pause, INTERVAL)).await;
-            let state = consensus.views().borrow().state.clone();
-            let mut monitor = std::mem::take(&mut kept);
-            // Ongoing ones have to end, also on a leader that keeps no measurements.
-            let is_needed = state.anomalies().ongoing().next().is_some()
-                || (history.is_enabled() && state.jobs().any(|(_, job)| is_watched(job)));
-            if state.format() < THIRD || !is_needed {
-                continue;
-            }
-            let (now, begin, history) =
-                (consensus.env().clock.now(), Instant::now(), history.clone());
-            let round = queue.enter().await.run_async(move |cancellation| async move {
-                let read = monitor.advance(&mut history.reader(cancellation), &state, now).await;
-                (read, monitor.changes(&state), monitor)
-            });
-            let (read, change, monitor) = round.await?;
-            kept = monitor;
-            match read {
-                Ok(()) if kept.is_behind() => pause = begin.elapsed() * CATCH_UP_PAUSE_FACTOR,
-                Ok(()) => context.recovered(),
-                Err(error) if error.is_busy() => {}
-                Err(error) => context.failed(format!("can't read the series: {error}")),
-            }
-            if !change.0.is_empty() {
-                let request = Request::from(Command::from(change));
-                if let Err(error) = consensus.propose_one_in_term(context.term, request).await {
-                    context.failed(format!("can't commit anomalies: {error}"));
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let Self { consensus, history } = &*self;
+            let queue = WorkQueue::new(consensus.env().offload, 1);
+            let (mut kept, mut pause) = (AnomalyMonitor::default(), INTERVAL);
+            loop {
+                sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+                let state = consensus.views().borrow().state.clone();
+                let mut monitor = std::mem::take(&mut kept);
+                // Ongoing ones have to end, also on a leader that keeps no measurements.
+                let is_needed = state.anomalies().ongoing().next().is_some()
+                    || (history.is_enabled() && state.jobs().any(|(_, job)| is_watched(job)));
+                if state.format() < THIRD || !is_needed {
+                    continue;
+                }
+                let (now, begin, history) =
+                    (consensus.env().clock.now(), Instant::now(), history.clone());
+                let round = queue.enter().await.run_async(move |cancellation| async move {
+                    let read =
+                        monitor.advance(&mut history.reader(cancellation), &state, now).await;
+                    (read, monitor.changes(&state), monitor)
+                });
+                let (read, change, monitor) = round.await?;
+                kept = monitor;
+                match read {
+                    Ok(()) if kept.is_behind() => pause = begin.elapsed() * CATCH_UP_PAUSE_FACTOR,
+                    Ok(()) => context.recovered(),
+                    Err(error) if error.is_busy() => {}
+                    Err(error) => context.failed(format!("can't read the series: {error}")),
+                }
+                if !change.0.is_empty() {
+                    let request = Request::from(Command::from(change));
+                    if let Err(error) = consensus.propose_one_in_term(context.term, request).await {
+                        context.failed(format!("can't commit anomalies: {error}"));
+                    }
                 }
             }
-        }
+        })
     }
 }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -37,45 +37,48 @@ impl Controller for ArtifactRepair {
     const NAME: &'static str = "artifacts";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let files = &self.0;
-        let ArtifactStore { consensus, store, .. } = &files;
-        let members = || consensus.members().iter().map(|server| server.id).collect::<Vec<_>>();
-        let mut repairer = Repairer { files: files.clone(), unreachable_since: BTreeMap::new() };
-        let mut known_members = None;
-        loop {
-            let (offload, sweeping) = (consensus.env().offload, store.clone());
-            if offload.run(move || sweeping.is_empty()).await.unwrap_or(true) {
-                store.receiving.notified().await;
-                sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-            // Only a current state shows that a run has expired: a server that starts has an older one.
-            let view = timeout(READ_TIMEOUT, consensus.read(Consistency::Linearizable)).await;
-            let state = view.ok().and_then(Result::ok).map(|view| view.state);
-            let is_known = move |run: &RunId| {
-                state.as_ref().is_none_or(|state| {
-                    state.runs().get(run).is_some() || state.runs().cache().needs_files_of(run)
-                })
-            };
-            let (sweeping, now, began) =
-                (store.clone(), consensus.env().clock.now(), Instant::now());
-            let copies =
-                offload.run(move || sweeping.sweep(is_known, now)).await.unwrap_or_default();
-            let min_pause = began.elapsed() * SWEEP_INTERVAL_FACTOR;
-            let current = members();
-            let is_stable = known_members.replace(current.clone()).as_ref() == Some(&current);
-            let is_complete = repairer.round(&copies).await && is_stable;
-            drop(copies);
-            let due = Instant::now()
-                + min_pause.max(if is_complete { ROUND_INTERVAL } else { RETRY_INTERVAL });
-            while Instant::now() < due && members() == current {
-                tokio::select! {
-                    () = sleep(RETRY_INTERVAL) => {}
-                    () = store.damaged.notified() => break,
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let files = &self.0;
+            let ArtifactStore { consensus, store, .. } = &files;
+            let members = || consensus.members().iter().map(|server| server.id).collect::<Vec<_>>();
+            let mut repairer =
+                Repairer { files: files.clone(), unreachable_since: BTreeMap::new() };
+            let mut known_members = None;
+            loop {
+                let (offload, sweeping) = (consensus.env().offload, store.clone());
+                if offload.run(move || sweeping.is_empty()).await.unwrap_or(true) {
+                    store.receiving.notified().await;
+                    sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+                // Only a current state shows that a run has expired: a server that starts has an older one.
+                let view = timeout(READ_TIMEOUT, consensus.read(Consistency::Linearizable)).await;
+                let state = view.ok().and_then(Result::ok).map(|view| view.state);
+                let is_known = move |run: &RunId| {
+                    state.as_ref().is_none_or(|state| {
+                        state.runs().get(run).is_some() || state.runs().cache().needs_files_of(run)
+                    })
+                };
+                let (sweeping, now, began) =
+                    (store.clone(), consensus.env().clock.now(), Instant::now());
+                let copies =
+                    offload.run(move || sweeping.sweep(is_known, now)).await.unwrap_or_default();
+                let min_pause = began.elapsed() * SWEEP_INTERVAL_FACTOR;
+                let current = members();
+                let is_stable = known_members.replace(current.clone()).as_ref() == Some(&current);
+                let is_complete = repairer.round(&copies).await && is_stable;
+                drop(copies);
+                let due = Instant::now()
+                    + min_pause.max(if is_complete { ROUND_INTERVAL } else { RETRY_INTERVAL });
+                while Instant::now() < due && members() == current {
+                    tokio::select! {
+                        () = sleep(RETRY_INTERVAL) => {}
+                        () = store.damaged.notified() => break,
+                    }
                 }
             }
-        }
+        })
     }
 }
 

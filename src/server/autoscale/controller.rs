@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use super::series::SeriesInputs;
@@ -29,18 +30,20 @@ impl Controller for Autoscaler {
     const NAME: &'static str = "autoscale";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let mut views = self.consensus.views();
-        while views.wait_for(|view| view.state.autoscaled().next().is_some()).await.is_ok() {
-            let series = SeriesInputs::new(self.consensus.clone(), self.history.clone());
-            tokio::select! {
-                biased;
-                ended = self.scale(context, &series) => ended?,
-                ended = series.follow_queries() => ended?,
-                ended = series.follow_forecasts() => ended?,
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut views = self.consensus.views();
+            while views.wait_for(|view| view.state.autoscaled().next().is_some()).await.is_ok() {
+                let series = SeriesInputs::new(self.consensus.clone(), self.history.clone());
+                tokio::select! {
+                    biased;
+                    ended = self.scale(context, &series) => ended?,
+                    ended = series.follow_queries() => ended?,
+                    ended = series.follow_forecasts() => ended?,
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -58,56 +58,61 @@ impl Controller for CheckController {
     const NAME: &'static str = "checks";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let (consensus, started) = (&self.consensus, Instant::now());
-        let queue = Arc::new(WorkQueue::new(consensus.env().offload, 1));
-        let (mut events, mut position) = (consensus.event_views(), None);
-        let (mut jobs, mut queries) = (BTreeSet::<JobId>::new(), BTreeMap::new());
-        loop {
-            if jobs.is_empty() && position.is_some() && events.changed().await.is_err() {
-                return Ok(());
-            }
-            sleep(INTERVAL).await;
-            let state = consensus.views().borrow().state.clone();
-            match changed_jobs(&state, position.replace(state.last_event())) {
-                Some(changed) => jobs.extend(changed),
-                None => jobs.extend(state.jobs().map(|(id, _)| id.clone())),
-            }
-            jobs.retain(|id| in_steps(&state, id).is_some());
-            let (now, mut earlier) = (consensus.state_time(), std::mem::take(&mut queries));
-            let mut proposals = Vec::new();
-            for id in &jobs {
-                let Some(deployment) = in_steps(&state, id) else { continue };
-                let Some(steps) = deployment.running_steps() else { continue };
-                if steps.is_checking() && started.elapsed() < WARM_UP {
-                    continue;
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (consensus, started) = (&self.consensus, Instant::now());
+            let queue = Arc::new(WorkQueue::new(consensus.env().offload, 1));
+            let (mut events, mut position) = (consensus.event_views(), None);
+            let (mut jobs, mut queries) = (BTreeSet::<JobId>::new(), BTreeMap::new());
+            loop {
+                if jobs.is_empty() && position.is_some() && events.changed().await.is_err() {
+                    return Ok(());
                 }
-                // Proxies only report on exposed jobs.
-                let is_exposed = state.job(id).is_some_and(|job| !job.spec().expose.is_empty());
-                let expected = if is_exposed { self.proxies.all() } else { Vec::new() };
-                let expected = expected.into_iter().map(|proxy| proxy.name).collect();
-                let mut inputs = self.proxies.checks.inputs(id, steps.round, expected);
-                if let Some(text) = due_query(steps, now) {
-                    let key = (deployment.id, steps.round);
-                    let task: QueryTask = earlier
-                        .remove(&key)
-                        .unwrap_or_else(|| self.start_query(queue.clone(), &id.project, text));
-                    if task.is_finished() {
-                        inputs.query = Some(task.await.unwrap_or_else(|why| Err(why.to_string())));
-                    } else {
-                        queries.insert(key, task);
+                sleep(INTERVAL).await;
+                let state = consensus.views().borrow().state.clone();
+                match changed_jobs(&state, position.replace(state.last_event())) {
+                    Some(changed) => jobs.extend(changed),
+                    None => jobs.extend(state.jobs().map(|(id, _)| id.clone())),
+                }
+                jobs.retain(|id| in_steps(&state, id).is_some());
+                let (now, mut earlier) = (consensus.state_time(), std::mem::take(&mut queries));
+                let mut proposals = Vec::new();
+                for id in &jobs {
+                    let Some(deployment) = in_steps(&state, id) else { continue };
+                    let Some(steps) = deployment.running_steps() else { continue };
+                    if steps.is_checking() && started.elapsed() < WARM_UP {
+                        continue;
+                    }
+                    // Proxies only report on exposed jobs.
+                    let is_exposed = state.job(id).is_some_and(|job| !job.spec().expose.is_empty());
+                    let expected = if is_exposed { self.proxies.all() } else { Vec::new() };
+                    let expected = expected.into_iter().map(|proxy| proxy.name).collect();
+                    let mut inputs = self.proxies.checks.inputs(id, steps.round, expected);
+                    if let Some(text) = due_query(steps, now) {
+                        let key = (deployment.id, steps.round);
+                        let task: QueryTask = earlier
+                            .remove(&key)
+                            .unwrap_or_else(|| self.start_query(queue.clone(), &id.project, text));
+                        if task.is_finished() {
+                            inputs.query =
+                                Some(task.await.unwrap_or_else(|why| Err(why.to_string())));
+                        } else {
+                            queries.insert(key, task);
+                        }
+                    }
+                    if let Some(change) = decide(&state, now, &deployment, &inputs) {
+                        let request = Request::from(Command::from(change));
+                        proposals.push(consensus.propose_one_in_term(context.term, request));
                     }
                 }
-                if let Some(change) = decide(&state, now, &deployment, &inputs) {
-                    let request = Request::from(Command::from(change));
-                    proposals.push(consensus.propose_one_in_term(context.term, request));
+                match join_all(proposals).await.into_iter().find_map(Result::err) {
+                    Some(error) => {
+                        context.failed(format!("can't commit a deployment's step: {error}"))
+                    }
+                    None => context.recovered(),
                 }
             }
-            match join_all(proposals).await.into_iter().find_map(Result::err) {
-                Some(error) => context.failed(format!("can't commit a deployment's step: {error}")),
-                None => context.recovered(),
-            }
-        }
+        })
     }
 }
 

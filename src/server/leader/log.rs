@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -26,47 +27,52 @@ impl Controller for LeaderLog {
     const NAME: &'static str = "leader-log";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let Self { consensus, leadership } = self;
-        let mut checks = interval(CHECK_INTERVAL);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut last_logged = None;
-        let mut led = Instant::now();
-        let mut warned: Option<Instant> = None;
-        loop {
-            tokio::select! {
-                biased;
-                changed = leadership.changed() => {
-                    if changed.is_err() {
-                        return Ok(());
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let Self { consensus, leadership } = self;
+            let mut checks = interval(CHECK_INTERVAL);
+            checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut last_logged = None;
+            let mut led = Instant::now();
+            let mut warned: Option<Instant> = None;
+            loop {
+                tokio::select! {
+                    biased;
+                    changed = leadership.changed() => {
+                        if changed.is_err() {
+                            return Ok(());
+                        }
                     }
+                    _ = checks.tick() => {}
                 }
-                _ = checks.tick() => {}
-            }
-            let Leadership { term, leader, .. } = leadership.borrow_and_update().clone();
-            if let Some(leader) = leader.filter(|_| consensus.is_leader_reachable()) {
-                led = Instant::now();
-                let back = warned.take().is_some();
-                if last_logged.replace((leader.id, term)) != Some((leader.id, term)) || back {
-                    tracing::info!(term, "the leader is {}", leader.name);
-                }
-            } else if led.elapsed() >= WARNING_DELAY
-                && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
-            {
-                warned = Some(Instant::now());
-                let silent: Vec<String> = consensus
-                    .servers()
-                    .await
-                    .into_iter()
-                    .filter(|status| !status.reachable)
-                    .map(|status| format!("{} ({})", status.server.name, status.server.rpc_addr))
-                    .collect();
-                let silent = if silent.is_empty() { "none".to_owned() } else { silent.join(", ") };
-                tracing::warn!(
-                    "the cluster has no leader: writes are refused, running tasks are not affected. \
+                let Leadership { term, leader, .. } = leadership.borrow_and_update().clone();
+                if let Some(leader) = leader.filter(|_| consensus.is_leader_reachable()) {
+                    led = Instant::now();
+                    let back = warned.take().is_some();
+                    if last_logged.replace((leader.id, term)) != Some((leader.id, term)) || back {
+                        tracing::info!(term, "the leader is {}", leader.name);
+                    }
+                } else if led.elapsed() >= WARNING_DELAY
+                    && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+                {
+                    warned = Some(Instant::now());
+                    let silent: Vec<String> = consensus
+                        .servers()
+                        .await
+                        .into_iter()
+                        .filter(|status| !status.reachable)
+                        .map(|status| {
+                            format!("{} ({})", status.server.name, status.server.rpc_addr)
+                        })
+                        .collect();
+                    let silent =
+                        if silent.is_empty() { "none".to_owned() } else { silent.join(", ") };
+                    tracing::warn!(
+                        "the cluster has no leader: writes are refused, running tasks are not affected. \
                  Unreachable servers: {silent}"
-                );
+                    );
+                }
             }
-        }
+        })
     }
 }

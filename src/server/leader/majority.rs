@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -34,21 +35,23 @@ impl Controller for MajorityCheck {
     const NAME: &'static str = "majority";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let publish = |now: Leadership| {
-            self.metrics.raft_is_leader.set(i64::from(now.ready));
-            publish(&self.leadership, now)
-        };
-        let mut raft = self.consensus.leadership();
-        loop {
-            let now = raft.borrow_and_update().clone();
-            publish(now.clone());
-            tokio::select! {
-                biased;
-                changed = raft.changed() => if changed.is_err() { return Ok(()) },
-                () = confirm_loop(&self.consensus, &now, self.doubt_after, &publish), if now.ready => {}
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let publish = |now: Leadership| {
+                self.metrics.raft_is_leader.set(i64::from(now.ready));
+                publish(&self.leadership, now)
+            };
+            let mut raft = self.consensus.leadership();
+            loop {
+                let now = raft.borrow_and_update().clone();
+                publish(now.clone());
+                tokio::select! {
+                    biased;
+                    changed = raft.changed() => if changed.is_err() { return Ok(()) },
+                    () = confirm_loop(&self.consensus, &now, self.doubt_after, &publish), if now.ready => {}
+                }
             }
-        }
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -59,16 +60,18 @@ impl Controller for PlanningLoop {
     const NAME: &'static str = "planner";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let term = context.term;
-        tracing::info!(term, "planning started");
-        let suspend_detector = SuspendDetector::default();
-        tokio::select! {
-            biased;
-            () = suspend_detector.watch() => {}
-            () = self.lead(term, &suspend_detector) => {}
-        }
-        Ok(())
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let term = context.term;
+            tracing::info!(term, "planning started");
+            let suspend_detector = SuspendDetector::default();
+            tokio::select! {
+                biased;
+                () = suspend_detector.watch() => {}
+                () = self.lead(term, &suspend_detector) => {}
+            }
+            Ok(())
+        })
     }
 
     fn on_leadership_lost(&mut self, term: u64, now: &Leadership) {

@@ -1,5 +1,6 @@
 //! Rebalances replicas periodically, if `rebalance_every` is set.
 
+use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::consensus::Consensus;
@@ -20,11 +21,13 @@ impl Controller for Rebalancer {
     const NAME: &'static str = "rebalance";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        loop {
-            sleep(self.interval.as_duration()).await;
-            rebalance_once(&self.consensus, context).await;
-        }
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            loop {
+                sleep(self.interval.as_duration()).await;
+                rebalance_once(&self.consensus, context).await;
+            }
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -67,70 +68,73 @@ impl Controller for NetworkService {
     const NAME: &'static str = "networks";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let (consensus, range) = (&self.consensus, self.range);
-        let shared = Arc::new(TermHub { term: context.term, ..TermHub::default() });
-        let _ended = shared.ended.clone().drop_guard();
-        let (mut views, mut events) = (consensus.views(), consensus.event_views());
-        if views.wait_for(|view| view.state.format() >= THIRD).await.is_err() {
-            return Ok(());
-        }
-        let state = views.borrow().state.clone();
-        if !state.networks().hosts().is_empty() && state.networks().range() != range {
-            tracing::warn!(
-                "--network-range {range} has no effect while {} is in use; stop all jobs on \
-                 cluster networks, and remove lost nodes",
-                state.networks().range()
-            );
-        }
-        drop(state);
-        let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
-        loop {
-            let mut hub = shared.hub.clone().lock_owned().await;
-            events.mark_unchanged();
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (consensus, range) = (&self.consensus, self.range);
+            let shared = Arc::new(TermHub { term: context.term, ..TermHub::default() });
+            let _ended = shared.ended.clone().drop_guard();
+            let (mut views, mut events) = (consensus.views(), consensus.event_views());
+            if views.wait_for(|view| view.state.format() >= THIRD).await.is_err() {
+                return Ok(());
+            }
             let state = views.borrow().state.clone();
-            let (begin, now) = (Instant::now(), consensus.state_time());
-            let (is_used, sweeps) = (!state.networks().hosts().is_empty(), begin >= sweep_at);
-            if sweeps {
-                sweep_at = begin + SWEEP_INTERVAL;
+            if !state.networks().hosts().is_empty() && state.networks().range() != range {
+                tracing::warn!(
+                    "--network-range {range} has no effect while {} is in use; stop all jobs on \
+                 cluster networks, and remove lost nodes",
+                    state.networks().range()
+                );
             }
-            let round = move || {
-                hub.advance(&state);
-                let mut edits = hub.edits(&state, range);
+            drop(state);
+            let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
+            loop {
+                let mut hub = shared.hub.clone().lock_owned().await;
+                events.mark_unchanged();
+                let state = views.borrow().state.clone();
+                let (begin, now) = (Instant::now(), consensus.state_time());
+                let (is_used, sweeps) = (!state.networks().hosts().is_empty(), begin >= sweep_at);
                 if sweeps {
-                    edits.extend(hub.sweep(&state, now));
+                    sweep_at = begin + SWEEP_INTERVAL;
                 }
-                drop((hub, state));
-                edits
-            };
-            let edits = if is_used { consensus.env().offload.run(round).await? } else { round() };
-            // The streams get the hub for at least half of the time.
-            let pause = begin.elapsed().max(ROUND_PAUSE);
-            self.current.send_replace(Arc::downgrade(&shared));
-            for chunk in edits.chunks(NETWORK_CHANGES_MAX) {
-                let command = Command::from(NetworkChange(chunk.to_vec()));
-                match consensus.propose_one_in_term(context.term, command.into()).await {
-                    Ok((_, index)) => {
-                        let applied = views.wait_for(|view| view.applied_index >= index);
-                        drop(timeout(SWEEP_INTERVAL, applied).await);
-                        context.recovered();
+                let round = move || {
+                    hub.advance(&state);
+                    let mut edits = hub.edits(&state, range);
+                    if sweeps {
+                        edits.extend(hub.sweep(&state, now));
                     }
-                    Err(error) => {
-                        context.failed(format!("can't commit addresses and keys: {error}"));
-                        sleep(SWEEP_INTERVAL).await;
-                        break;
+                    drop((hub, state));
+                    edits
+                };
+                let edits =
+                    if is_used { consensus.env().offload.run(round).await? } else { round() };
+                // The streams get the hub for at least half of the time.
+                let pause = begin.elapsed().max(ROUND_PAUSE);
+                self.current.send_replace(Arc::downgrade(&shared));
+                for chunk in edits.chunks(NETWORK_CHANGES_MAX) {
+                    let command = Command::from(NetworkChange(chunk.to_vec()));
+                    match consensus.propose_one_in_term(context.term, command.into()).await {
+                        Ok((_, index)) => {
+                            let applied = views.wait_for(|view| view.applied_index >= index);
+                            drop(timeout(SWEEP_INTERVAL, applied).await);
+                            context.recovered();
+                        }
+                        Err(error) => {
+                            context.failed(format!("can't commit addresses and keys: {error}"));
+                            sleep(SWEEP_INTERVAL).await;
+                            break;
+                        }
+                    }
+                }
+                sleep(pause).await;
+                if edits.is_empty() {
+                    tokio::select! {
+                        changed = events.changed() => if changed.is_err() { return Ok(()) },
+                        () = shared.reported.notified() => {}
+                        () = sleep_until(sweep_at), if is_used => {}
                     }
                 }
             }
-            sleep(pause).await;
-            if edits.is_empty() {
-                tokio::select! {
-                    changed = events.changed() => if changed.is_err() { return Ok(()) },
-                    () = shared.reported.notified() => {}
-                    () = sleep_until(sweep_at), if is_used => {}
-                }
-            }
-        }
+        })
     }
 }
 

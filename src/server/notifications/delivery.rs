@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::destination::{empty_mail, open_destination};
 use super::payload;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -31,8 +33,10 @@ impl Controller for Notifier {
     const NAME: &'static str = "notifications";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        outbox::run(&NotificationCalls::new(&self.0), self.0.consensus(), context).await
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            outbox::run(&NotificationCalls::new(&self.0), self.0.consensus(), context).await
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -43,58 +44,61 @@ impl Controller for NoLeaderAlarm {
     const NAME: &'static str = "no_leader";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let (consensus, calls) = (self.vault.consensus(), NotificationCalls::new(&self.vault));
-        let (mut views, clock) = (consensus.event_views(), &consensus.env().clock);
-        if views
-            .wait_for(|view| view.state.notifications().queues().next().is_some())
-            .await
-            .is_err()
-        {
-            return Ok(());
-        }
-        let mut queues: Vec<LocalQueue> = Vec::new();
-        let mut in_flight = FuturesUnordered::new();
-        let mut checks_left = FAILED_CHECKS_AT_START;
-        let mut checks = tokio::time::interval(CHECK_INTERVAL);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            let finished: Option<(ReceiverId, DeliveryResult)> = tokio::select! {
-                biased;
-                Some(finished) = in_flight.next() => Some(finished),
-                _ = checks.tick() => None,
-            };
-            let now = clock.now();
-            if let Some((id, result)) = finished {
-                if let Some(local) = queues.iter_mut().find(|one| one.queue.receiver.id == id) {
-                    local.is_sending = false;
-                    local.queue.record(&result, now);
-                }
-                continue;
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (consensus, calls) = (self.vault.consensus(), NotificationCalls::new(&self.vault));
+            let (mut views, clock) = (consensus.event_views(), &consensus.env().clock);
+            if views
+                .wait_for(|view| view.state.notifications().queues().next().is_some())
+                .await
+                .is_err()
+            {
+                return Ok(());
             }
-            let has_leader =
-                self.leadership.borrow().leader.is_some() && consensus.is_leader_reachable();
-            checks_left = if has_leader { FAILED_CHECKS } else { checks_left.saturating_sub(1) };
-            if checks_left > 0 && queues.is_empty() {
-                continue;
-            }
-            let state = views.borrow().state.clone();
-            let alert = no_leader(&consensus.me(), now);
-            let is_silenced = state.suppression(&alert, consensus.state_time()).is_some();
-            update_receivers(&mut queues, &state, &alert);
-            for LocalQueue { queue, is_sending } in &mut queues {
-                if checks_left == 0 {
-                    queue.fire(&alert, now);
-                } else {
-                    queue.resolve(&alert.id, is_silenced, now);
+            let mut queues: Vec<LocalQueue> = Vec::new();
+            let mut in_flight = FuturesUnordered::new();
+            let mut checks_left = FAILED_CHECKS_AT_START;
+            let mut checks = tokio::time::interval(CHECK_INTERVAL);
+            checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                let finished: Option<(ReceiverId, DeliveryResult)> = tokio::select! {
+                    biased;
+                    Some(finished) = in_flight.next() => Some(finished),
+                    _ = checks.tick() => None,
+                };
+                let now = clock.now();
+                if let Some((id, result)) = finished {
+                    if let Some(local) = queues.iter_mut().find(|one| one.queue.receiver.id == id) {
+                        local.is_sending = false;
+                        local.queue.record(&result, now);
+                    }
+                    continue;
                 }
-                if !*is_sending && let Ok(due) = queue.due(&|_| is_silenced, now) {
-                    *is_sending = true;
-                    in_flight.push(send(&calls, queue.clone(), due));
+                let has_leader =
+                    self.leadership.borrow().leader.is_some() && consensus.is_leader_reachable();
+                checks_left =
+                    if has_leader { FAILED_CHECKS } else { checks_left.saturating_sub(1) };
+                if checks_left > 0 && queues.is_empty() {
+                    continue;
                 }
+                let state = views.borrow().state.clone();
+                let alert = no_leader(&consensus.me(), now);
+                let is_silenced = state.suppression(&alert, consensus.state_time()).is_some();
+                update_receivers(&mut queues, &state, &alert);
+                for LocalQueue { queue, is_sending } in &mut queues {
+                    if checks_left == 0 {
+                        queue.fire(&alert, now);
+                    } else {
+                        queue.resolve(&alert.id, is_silenced, now);
+                    }
+                    if !*is_sending && let Ok(due) = queue.due(&|_| is_silenced, now) {
+                        *is_sending = true;
+                        in_flight.push(send(&calls, queue.clone(), due));
+                    }
+                }
+                queues.retain(|one| one.is_sending || !one.queue.is_idle());
             }
-            queues.retain(|one| one.is_sending || !one.queue.is_idle());
-        }
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Sends the images that await a scan to scanners. The leader does it, and proposes each verdict.
 
+use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,10 +30,12 @@ impl Controller for ImageScans {
     const NAME: &'static str = "scans";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let rules = EgressRules::new(EgressRoute::Restricted(Loopback::Allowed));
-        let calls = ScanCalls(EgressClient::new(&self.0.env().egress, rules));
-        outbox::run(&calls, &self.0, context).await
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let rules = EgressRules::new(EgressRoute::Restricted(Loopback::Allowed));
+            let calls = ScanCalls(EgressClient::new(&self.0.env().egress, rules));
+            outbox::run(&calls, &self.0, context).await
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::provider::ProviderCalls;
@@ -25,13 +26,16 @@ impl Controller for PoolController {
     const NAME: &'static str = "pools";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let (calls, consensus) = (ProviderCalls::new(&self.0, context.term), self.0.consensus());
-        tokio::select! {
-            biased;
-            ended = outbox::run(&calls, consensus, context) => ended,
-            ended = run_planner(consensus, context.term) => ended,
-        }
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (calls, consensus) =
+                (ProviderCalls::new(&self.0, context.term), self.0.consensus());
+            tokio::select! {
+                biased;
+                ended = outbox::run(&calls, consensus, context) => ended,
+                ended = run_planner(consensus, context.term) => ended,
+            }
+        })
     }
 }
 

@@ -19,6 +19,7 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
 use self::schedule::AcmeSchedule;
@@ -47,51 +48,54 @@ impl Controller for AcmeClient {
     const NAME: &'static str = "acme";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let worker = Arc::new(AcmeWorker::new(self));
-        let mut views = self.consensus.event_views();
-        let mut schedule = AcmeSchedule::default();
-        let mut tasks = JoinSet::new();
-        loop {
-            let state = views.borrow_and_update().state.clone();
-            let (table, directory) = (state.certificates(), self.config.directory.as_str());
-            let keeps_orders = state.format() >= THIRD;
-            if keeps_orders && table.directory() != Some(directory) {
-                worker.change(CertificateChange::SetDirectory(directory.to_owned())).await?;
-                continue;
-            }
-            let (now, cluster_time) = (worker.now(), self.consensus.state_time());
-            let wanted = state.acme_names(&self.config, now);
-            for (host, task) in schedule.start(table, &wanted, now, cluster_time, keeps_orders) {
-                let worker = worker.clone();
-                tasks.spawn(async move {
-                    let result = worker.run(&host, task).await;
-                    if result.is_err() {
-                        // The state has no pause for this host name.
-                        tokio::time::sleep(CHECK_INTERVAL).await;
-                    }
-                    (host, result)
-                });
-            }
-            let pause = table
-                .failures()
-                .map(|one| one.again_at.since(cluster_time).as_duration())
-                .filter(|pause| !pause.is_zero())
-                .fold(CHECK_INTERVAL, Duration::min);
-            drop(wanted);
-            drop(state);
-            let mut first = tokio::select! {
-                Some(ended) = tasks.join_next() => Some(ended),
-                _ = tokio::time::timeout(pause, views.changed()) => None,
-            };
-            tokio::time::sleep(DEBOUNCE_DELAY).await;
-            while let Some(ended) = first.take().or_else(|| tasks.try_join_next()) {
-                let (host, result) = ended?;
-                if let Err(why) = &result {
-                    context.failed(format_args!("can't record the order for {host}: {why}"));
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let worker = Arc::new(AcmeWorker::new(self));
+            let mut views = self.consensus.event_views();
+            let mut schedule = AcmeSchedule::default();
+            let mut tasks = JoinSet::new();
+            loop {
+                let state = views.borrow_and_update().state.clone();
+                let (table, directory) = (state.certificates(), self.config.directory.as_str());
+                let keeps_orders = state.format() >= THIRD;
+                if keeps_orders && table.directory() != Some(directory) {
+                    worker.change(CertificateChange::SetDirectory(directory.to_owned())).await?;
+                    continue;
                 }
-                schedule.finish(host, result.ok().flatten());
+                let (now, cluster_time) = (worker.now(), self.consensus.state_time());
+                let wanted = state.acme_names(&self.config, now);
+                for (host, task) in schedule.start(table, &wanted, now, cluster_time, keeps_orders)
+                {
+                    let worker = worker.clone();
+                    tasks.spawn(async move {
+                        let result = worker.run(&host, task).await;
+                        if result.is_err() {
+                            // The state has no pause for this host name.
+                            tokio::time::sleep(CHECK_INTERVAL).await;
+                        }
+                        (host, result)
+                    });
+                }
+                let pause = table
+                    .failures()
+                    .map(|one| one.again_at.since(cluster_time).as_duration())
+                    .filter(|pause| !pause.is_zero())
+                    .fold(CHECK_INTERVAL, Duration::min);
+                drop(wanted);
+                drop(state);
+                let mut first = tokio::select! {
+                    Some(ended) = tasks.join_next() => Some(ended),
+                    _ = tokio::time::timeout(pause, views.changed()) => None,
+                };
+                tokio::time::sleep(DEBOUNCE_DELAY).await;
+                while let Some(ended) = first.take().or_else(|| tasks.try_join_next()) {
+                    let (host, result) = ended?;
+                    if let Err(why) = &result {
+                        context.failed(format_args!("can't record the order for {host}: {why}"));
+                    }
+                    schedule.finish(host, result.ok().flatten());
+                }
             }
-        }
+        })
     }
 }

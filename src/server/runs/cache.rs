@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -50,8 +50,8 @@ impl Controller for CacheLookups {
     const NAME: &'static str = "cache";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        outbox::run(&*self, &self.consensus, context).await
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move { outbox::run(&*self, &self.consensus, context).await })
     }
 }
 

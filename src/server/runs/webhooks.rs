@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde_json::json;
 
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -31,10 +32,13 @@ impl Controller for Webhooks {
     const NAME: &'static str = "webhooks";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let consensus = self.0.consensus();
-        let calls = WebhookCalls { vault: self.0.clone(), sender: OutboxSender::new(consensus) };
-        outbox::run(&calls, consensus, context).await
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let consensus = self.0.consensus();
+            let calls =
+                WebhookCalls { vault: self.0.clone(), sender: OutboxSender::new(consensus) };
+            outbox::run(&calls, consensus, context).await
+        })
     }
 }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use zeroize::Zeroizing;
 
 use crate::auth::join::JoinError;
@@ -99,27 +99,29 @@ impl Controller for KeyLoader {
     const NAME: &'static str = "keyring";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let (mut event_views, mut known, mut warned) =
-            (self.0.consensus.event_views(), Vec::new(), false);
-        loop {
-            let named = event_views.borrow_and_update().state.secrets().keys().to_vec();
-            if named != known {
-                if let Err(error) = self.0.load_keys(&named).await {
-                    if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!("secrets can't be opened: {error}");
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (mut event_views, mut known, mut warned) =
+                (self.0.consensus.event_views(), Vec::new(), false);
+            loop {
+                let named = event_views.borrow_and_update().state.secrets().keys().to_vec();
+                if named != known {
+                    if let Err(error) = self.0.load_keys(&named).await {
+                        if !std::mem::replace(&mut warned, true) {
+                            tracing::warn!("secrets can't be opened: {error}");
+                        }
+                        context.failed(format_args!("secrets can't be opened: {error}"));
+                        tokio::time::sleep(RETRY_DELAY).await;
+                        continue;
                     }
-                    context.failed(format_args!("secrets can't be opened: {error}"));
-                    tokio::time::sleep(RETRY_DELAY).await;
-                    continue;
+                    (known, warned) = (named, false);
+                    context.recovered();
                 }
-                (known, warned) = (named, false);
-                context.recovered();
+                if event_views.changed().await.is_err() {
+                    return Ok(());
+                }
             }
-            if event_views.changed().await.is_err() {
-                return Ok(());
-            }
-        }
+        })
     }
 }
 

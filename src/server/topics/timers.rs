@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use crate::consensus::Consensus;
@@ -21,29 +22,35 @@ impl Controller for TopicTimers {
     const NAME: &'static str = "topic-timers";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        let (mut views, mut event_views) = (self.0.views(), self.0.event_views());
-        while event_views.wait_for(|view| !view.state.topics().is_empty()).await.is_ok() {
-            let table = views.borrow_and_update().state.topics().clone();
-            let (now, mut topics, mut next) = (self.0.state_time(), Vec::new(), IDLE_INTERVAL);
-            for topic in table.all() {
-                match topic.maintenance_in(now) {
-                    Some(Millis(0)) => topics.push(topic.id.clone()),
-                    Some(time) => next = next.min(time),
-                    None => {}
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (mut views, mut event_views) = (self.0.views(), self.0.event_views());
+            while event_views.wait_for(|view| !view.state.topics().is_empty()).await.is_ok() {
+                let table = views.borrow_and_update().state.topics().clone();
+                let (now, mut topics, mut next) = (self.0.state_time(), Vec::new(), IDLE_INTERVAL);
+                for topic in table.all() {
+                    match topic.maintenance_in(now) {
+                        Some(Millis(0)) => topics.push(topic.id.clone()),
+                        Some(time) => next = next.min(time),
+                        None => {}
+                    }
                 }
-            }
-            drop(table);
-            if topics.is_empty() {
-                let _ = timeout(next.as_duration(), views.changed()).await;
-            } else {
-                match self.0.propose(Command::from(TopicChange::Maintain { topics }).into()).await {
-                    Ok(_) => context.recovered(),
-                    Err(error) => context.failed(error),
+                drop(table);
+                if topics.is_empty() {
+                    let _ = timeout(next.as_duration(), views.changed()).await;
+                } else {
+                    match self
+                        .0
+                        .propose(Command::from(TopicChange::Maintain { topics }).into())
+                        .await
+                    {
+                        Ok(_) => context.recovered(),
+                        Err(error) => context.failed(error),
+                    }
                 }
+                sleep(PASS_INTERVAL).await;
             }
-            sleep(PASS_INTERVAL).await;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::queues::lock;
@@ -84,23 +85,26 @@ impl Controller for TopicWatcher {
     const NAME: &'static str = "topic-watcher";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, _context: &RunContext) -> ControllerResult {
-        let (mut views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
-        let mut known = TopicTable::default();
-        loop {
-            let new = views.borrow_and_update().state.topics().clone();
-            if !new.is_same(&known) {
-                self.groups.wake(&known, &new);
-                let old = std::mem::replace(&mut known, new);
-                if old.revision() != known.revision() && old.used() > known.used() {
-                    // Freeing the messages of a removed topic takes too long for this thread.
-                    self.consensus.env().offload.run(move || drop(old)).await?;
+    fn run<'a>(&'a mut self, _context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let (mut views, mut event_views) =
+                (self.consensus.views(), self.consensus.event_views());
+            let mut known = TopicTable::default();
+            loop {
+                let new = views.borrow_and_update().state.topics().clone();
+                if !new.is_same(&known) {
+                    self.groups.wake(&known, &new);
+                    let old = std::mem::replace(&mut known, new);
+                    if old.revision() != known.revision() && old.used() > known.used() {
+                        // Freeing the messages of a removed topic takes too long for this thread.
+                        self.consensus.env().offload.run(move || drop(old)).await?;
+                    }
+                }
+                let source = if known.is_empty() { &mut event_views } else { &mut views };
+                if source.changed().await.is_err() {
+                    return Ok(());
                 }
             }
-            let source = if known.is_empty() { &mut event_views } else { &mut views };
-            if source.changed().await.is_err() {
-                return Ok(());
-            }
-        }
+        })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::BoxFuture;
+
 use super::allocations::{self, ImagePull};
 use super::{TraceSpan, Tracer};
 use crate::consensus::Consensus;
@@ -30,32 +32,34 @@ impl Controller for EventSpans {
     const NAME: &'static str = "traces";
     const SCOPE: Scope = Scope::Leader;
 
-    async fn run(&mut self, _: &RunContext) -> ControllerResult {
-        let mut views = self.consensus.event_views();
-        let mut since = self.consensus.state_time() - RESEND_PERIOD;
-        let (mut open, mut index) = (OpenAllocs::new(), 0);
-        let mut checkpoint: Option<JobCheckpoint> = None;
-        loop {
-            let earlier = checkpoint.take();
-            let state = views.borrow_and_update().state.clone();
-            let events = state.events_after(index).or_else(|gone| {
-                match earlier.and_then(|earlier| state.jobs_changed_since(&earlier)) {
-                    Some(jobs) => reopen(&state, &jobs, &mut open),
-                    None => open = open_allocs(&state),
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut views = self.consensus.event_views();
+            let mut since = self.consensus.state_time() - RESEND_PERIOD;
+            let (mut open, mut index) = (OpenAllocs::new(), 0);
+            let mut checkpoint: Option<JobCheckpoint> = None;
+            loop {
+                let earlier = checkpoint.take();
+                let state = views.borrow_and_update().state.clone();
+                let events = state.events_after(index).or_else(|gone| {
+                    match earlier.and_then(|earlier| state.jobs_changed_since(&earlier)) {
+                        Some(jobs) => reopen(&state, &jobs, &mut open),
+                        None => open = open_allocs(&state),
+                    }
+                    state.events_after(gone.oldest)
+                })?;
+                for record in events {
+                    self.handle_event(&state, &record, &mut open, record.at >= since);
+                    tokio::task::coop::consume_budget().await;
                 }
-                state.events_after(gone.oldest)
-            })?;
-            for record in events {
-                self.handle_event(&state, &record, &mut open, record.at >= since);
-                tokio::task::coop::consume_budget().await;
+                (index, since) = (state.last_event(), Timestamp::default());
+                checkpoint = Some(state.job_checkpoint());
+                drop(state);
+                if views.changed().await.is_err() {
+                    return Ok(());
+                }
             }
-            (index, since) = (state.last_event(), Timestamp::default());
-            checkpoint = Some(state.job_checkpoint());
-            drop(state);
-            if views.changed().await.is_err() {
-                return Ok(());
-            }
-        }
+        })
     }
 }
 

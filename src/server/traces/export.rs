@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
 use super::events::EventSpans;
@@ -87,18 +88,20 @@ impl Controller for SpanExporter {
     const NAME: &'static str = "trace-export";
     const SCOPE: Scope = Scope::EveryServer;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        loop {
-            let mut batch = Vec::new();
-            let count = self.spans.recv_many(&mut batch, BATCH_SPANS).await;
-            let body = Bytes::from(otlp::encode(self.consensus.cluster_id(), batch));
-            let rejected = self.deliver(body, context).await.min(count as u64);
-            self.tracer.count("rejected", rejected);
-            self.tracer.count("sent", count as u64 - rejected);
-            if count < BATCH_SPANS {
-                tokio::time::sleep(BATCH_DELAY).await;
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            loop {
+                let mut batch = Vec::new();
+                let count = self.spans.recv_many(&mut batch, BATCH_SPANS).await;
+                let body = Bytes::from(otlp::encode(self.consensus.cluster_id(), batch));
+                let rejected = self.deliver(body, context).await.min(count as u64);
+                self.tracer.count("rejected", rejected);
+                self.tracer.count("sent", count as u64 - rejected);
+                if count < BATCH_SPANS {
+                    tokio::time::sleep(BATCH_DELAY).await;
+                }
             }
-        }
+        })
     }
 }
 

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -52,9 +53,11 @@ impl Controller for LiveMigration {
     const NAME: &'static str = "zookeeper-migration";
     const SCOPE: Scope = Scope::RaftLeader;
 
-    async fn run(&mut self, context: &RunContext) -> ControllerResult {
-        lead(&self.0, context.term).await;
-        Ok(())
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            lead(&self.0, context.term).await;
+            Ok(())
+        })
     }
 }
 

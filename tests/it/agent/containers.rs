@@ -109,7 +109,7 @@ async fn a_container_has_all_that_its_task_asks_for() {
     // Its logs are kept until it is forgotten.
     leader.order(&[], &[], &[1]).await;
     let id = id_of(&report);
-    crate::support::wait_for_removal(&format!("/containers/{id}/json"));
+    wait_for_removal(&format!("/containers/{id}/json"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,7 +159,7 @@ async fn a_new_agent_takes_over_what_runs() {
     // Unknown to the leader that it comes to next: ended and removed.
     leader.assign(&[]);
     leader.hang_up();
-    crate::support::wait_for_removal(&format!("/containers/{}/json", id_of(&after)));
+    wait_for_removal(&format!("/containers/{}/json", id_of(&after)));
     agent.stop().await.unwrap();
 }
 

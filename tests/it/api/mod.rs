@@ -263,9 +263,7 @@ async fn one_server(directory: &Path) -> Consensus {
     let (consensus, services) = Consensus::open(config, env, metrics).await.unwrap();
     tokio::spawn(async move {
         let incoming = TcpListenerStream::new(listener);
-        let server = tonic::transport::Server::builder()
-            .add_service(services.raft)
-            .add_service(services.cluster);
+        let server = tonic::transport::Server::builder().add_routes(services);
         let _ = server.serve_with_incoming(incoming).await;
     });
     consensus.start().await.unwrap();

@@ -61,7 +61,7 @@ fn each_replica_keeps_them_until_a_purge() {
     assert_eq!(shell(&cluster, "cache.0", "find /data /own -type f"), "");
     let after = containers(&cluster, "cache", 2);
     cluster.orch(&["stop", "cache", "--purge"]).ok();
-    before.iter().chain(&after).for_each(wait_for_removal);
+    before.iter().chain(&after).for_each(wait_for_volume_removal);
 }
 
 #[test]

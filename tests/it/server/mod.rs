@@ -107,8 +107,7 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
     let (handle, agents) =
         orch::server::start(consensus.clone(), config, clock, metrics.clone(), stop.clone());
     let port = tonic::transport::Server::builder()
-        .add_service(services.raft)
-        .add_service(services.cluster)
+        .add_routes(services)
         .add_service(agents)
         .serve_with_incoming_shutdown(
             TcpIncoming::from(listener).with_nodelay(Some(true)),
