@@ -102,6 +102,9 @@ pub(crate) fn matches(command: &Command, args: &[OsString]) -> Result<ArgMatches
 
 /// The command and its settings file, if there is one.
 fn settings_file(command: &Command, args: &[OsString]) -> Option<(DaemonCommand, PathBuf)> {
+    // Spares other commands a second parse, with several copies of all commands.
+    let mut named = args.iter().filter_map(|word| command.find_subcommand(word));
+    named.find(|verb| DaemonCommand::from_str(verb.get_name(), false).is_ok())?;
     let mut lenient = command.clone();
     for starter in DaemonCommand::value_variants() {
         lenient = config::lenient(&lenient, starter.name());
