@@ -157,8 +157,14 @@ impl Cluster {
         let commands = plan.commands;
         busy |= !commands.is_empty();
         self.check_promises(&commands);
+        // A revert brings back the placement rules of an older version. The rest of the plan does not
+        // know them, so apply may refuse its rows, which are planned again.
+        let mut has_reverted = false;
         for command in commands {
-            if let Command::Place(placements) = &command {
+            has_reverted |= matches!(command, Command::FailDeployment { revert: true, .. });
+            if has_reverted && matches!(command, Command::Place(_)) {
+                self.apply(command);
+            } else if let Command::Place(placements) = &command {
                 let rows = placements.len() as u32;
                 let placed = Reply::Placed { placed: rows, refused: 0 };
                 let live: Vec<_> = self

@@ -40,6 +40,66 @@ fn rows(plan: &Plan) -> Vec<crate::state::Placement> {
     placements.flatten().collect()
 }
 
+/// Each change has a kind, a job or node, choices for [`any_job`], a priority, and a number of steps.
+fn play(changes: Vec<(u8, usize, [usize; 4], u8, u8)>) -> Cluster {
+    let mut cluster = with_gpus(5);
+    let nodes: Vec<_> = cluster.state.nodes().cloned().collect();
+    for (change, nth, choices, priority, steps) in changes {
+        let (name, mut node) = (format!("j{nth}"), nodes[nth].spec.clone());
+        let job: JobId = name.parse().unwrap();
+        let submit = |spec| Command::SubmitJob {
+            spec: Arc::new(JobSpec { priority, ..spec }),
+            if_version: None,
+        };
+        let commands = match change {
+            0..=5 => vec![submit(any_job(&name, &format!("j{}", (nth + 1) % 5), choices))],
+            6 => Vec::from_iter(cluster.state.job(&job).map(|job| submit((**job.spec()).clone()))),
+            7 => vec![Command::StopJob { job, purge: true }],
+            8 => vec![Command::DrainNode { node: node.name, deadline: None }],
+            9 => {
+                node.attributes.insert("zone".into(), "b".into());
+                vec![Command::RegisterNode { spec: node }]
+            }
+            10 => {
+                let (agent_id, state, reason) = (node.agent_id, NodeState::Lost, "silent".into());
+                let lose =
+                    Command::SetNodeState { node: node.name.clone(), agent_id, state, reason };
+                vec![lose, Command::RemoveNode { node: node.name }]
+            }
+            _ => {
+                cluster.now = cluster.now + Millis(OVERDUE_MS);
+                Vec::new()
+            }
+        };
+        for command in commands {
+            cluster.ask(command);
+        }
+        // Only its stops are applied, and the agents have not carried them out.
+        for command in cluster.plan().commands {
+            if matches!(command, Command::StopAllocs { .. } | Command::PreemptAllocs { .. }) {
+                cluster.ask(command);
+            }
+        }
+        for _ in 0..steps {
+            cluster.step(|_| AllocStatus::Running);
+        }
+    }
+    cluster
+}
+
+#[test]
+fn a_revert_brings_back_a_rule_that_the_rest_of_its_plan_breaks() {
+    // Version 1 of j3 avoids the gang j4; version 2 does not, and misses its deadline.
+    let cluster = play(vec![
+        (0, 3, [0, 0, 5, 0], 1, 1),
+        (11, 0, [0; 4], 1, 2),
+        (2, 3, [0, 3, 4, 4], 1, 2),
+        (2, 4, [2, 3, 1, 2], 1, 0),
+        (11, 3, [0; 4], 2, 1),
+    ]);
+    assert_eq!(cluster.state.live_of(&"j4".parse().unwrap()).count(), 0);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -47,44 +107,7 @@ proptest! {
     fn a_kept_view_plans_like_a_new_one(
         changes in prop::collection::vec((0..12_u8, 0..5_usize, any::<[usize; 4]>(), 1..4_u8, 0..3_u8), 1..30),
     ) {
-        let mut cluster = with_gpus(5);
-        let nodes: Vec<_> = cluster.state.nodes().cloned().collect();
-        for (change, nth, choices, priority, steps) in changes {
-            let (name, mut node) = (format!("j{nth}"), nodes[nth].spec.clone());
-            let job: JobId = name.parse().unwrap();
-            let submit = |spec| Command::SubmitJob { spec: Arc::new(JobSpec { priority, ..spec }), if_version: None };
-            let commands = match change {
-                0..=5 => vec![submit(any_job(&name, &format!("j{}", (nth + 1) % 5), choices))],
-                6 => Vec::from_iter(cluster.state.job(&job).map(|job| submit((**job.spec()).clone()))),
-                7 => vec![Command::StopJob { job, purge: true }],
-                8 => vec![Command::DrainNode { node: node.name, deadline: None }],
-                9 => {
-                    node.attributes.insert("zone".into(), "b".into());
-                    vec![Command::RegisterNode { spec: node }]
-                }
-                10 => {
-                    let (agent_id, state, reason) = (node.agent_id, NodeState::Lost, "silent".into());
-                    let lose = Command::SetNodeState { node: node.name.clone(), agent_id, state, reason };
-                    vec![lose, Command::RemoveNode { node: node.name }]
-                }
-                _ => {
-                    cluster.now = cluster.now + Millis(OVERDUE_MS);
-                    Vec::new()
-                }
-            };
-            for command in commands {
-                cluster.ask(command);
-            }
-            // Only its stops are applied, and the agents have not carried them out.
-            for command in cluster.plan().commands {
-                if matches!(command, Command::StopAllocs { .. } | Command::PreemptAllocs { .. }) {
-                    cluster.ask(command);
-                }
-            }
-            for _ in 0..steps {
-                cluster.step(|_| AllocStatus::Running);
-            }
-        }
+        play(changes);
     }
 
     #[test]
