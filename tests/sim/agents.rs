@@ -47,11 +47,12 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The file with an agent's certificate.
 const CERTIFICATE: &str = "member.pem";
 
-/// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 22] = [
+/// What must have happened at least once in the fixed seeds, and in any larger number of others.
+pub const EXPECTED: [&str; 24] = [
     "agent cut off",
     "agent killed",
     "agent paused",
+    "agent's connections lost",
     "cleanups after a stop",
     "deployments",
     "deployments of Marathon",
@@ -59,6 +60,7 @@ pub const EXPECTED: [&str; 22] = [
     "leaders lost in a deployment",
     "looks at replicas side by side",
     "machine lost",
+    "machine off",
     "node revoked",
     "runs of webhooks",
     "runs of workflows",

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::cluster::{API, Cluster, server_addr};
 use super::http::{self, Client};
-use super::random::below;
+use super::random::{below, has_workload};
 use super::run::start_clients;
 use super::user::{UserRequest, UserState, submit};
 
@@ -46,7 +46,9 @@ pub fn cores_of(job: &JobId, now: Duration) -> Option<f64> {
 /// Submits it on a third of the seeds, which a cluster refuses until it is upgraded.
 pub fn begin(cluster: &mut Cluster) -> bool {
     IS_STEADY.set(false);
-    let (access, servers, is_used) = (cluster.access.clone(), cluster.servers.len(), below(3) == 0);
+    let access = cluster.access.clone();
+    let servers = cluster.servers.len();
+    let is_used = has_workload("autoscale", 3);
     start_clients(cluster, "elastic", 21, is_used.into(), |_, net| {
         create(Client::new(net, access.clone()), servers)
     });

@@ -27,12 +27,14 @@ const STORM: Duration = Duration::from_secs(15);
 const OBSERVATION: Duration = Duration::from_secs(4);
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 5] = [
+pub const EXPECTED: [&str; 7] = [
     "declared clusters",
     "founding: crash",
     "founding: cut",
     "founding: disk lost",
+    "founding: disk stalls",
     "founding: disk with a log lost",
+    "founding: pause",
 ];
 
 /// What happened, and how often.

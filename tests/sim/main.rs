@@ -48,7 +48,6 @@ mod network;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -63,23 +62,28 @@ use self::run::{RunOptions, SeedFailure, SeedOutcome};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// What `scripts/test` runs. Each runs for at least 60 simulated seconds.
+const FIXED_SEEDS: &[u64] = &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
+/// The simulated seconds of their storm.
+const FIXED_STORM: &str = "40";
+
 /// Simulates a cluster under faults.
 #[derive(Debug, Parser)]
 struct Options {
+    /// The seeds of scripts/test; fails unless each kind of fault and workload occurs in them
+    #[arg(long, conflicts_with_all = ["seeds", "from", "minutes", "storm", "seed"])]
+    fixed: bool,
     /// How many seeds to run
     #[arg(long, default_value_t = 50)]
     seeds: u64,
     /// The first of them
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Stop beginning new seeds after so many minutes, unless --at-least asks for more
+    /// Stop beginning new seeds after so many minutes
     #[arg(long)]
     minutes: Option<f64>,
-    /// Run so many, however long it takes
-    #[arg(long, value_name = "SEEDS", default_value_t = 0)]
-    at_least: u64,
     /// Simulated seconds of the storm
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 60, default_value_if("fixed", "true", FIXED_STORM))]
     storm: u64,
     /// Only this seed, and once more in another process
     #[arg(long)]
@@ -175,40 +179,43 @@ fn run_in_subprocess(seed: u64, options: &Options) -> Result<SeedOutcome, SeedFa
 
 fn run_many(options: &Options) -> ExitCode {
     let began = Instant::now();
-    let seeds: Range<u64> = options.from..options.from + options.seeds;
-    let next = AtomicU64::new(seeds.start);
+    let count = if options.fixed { FIXED_SEEDS.len() as u64 } else { options.seeds };
+    let nth_seed = |n: u64| if options.fixed { FIXED_SEEDS[n as usize] } else { options.from + n };
+    let next = AtomicU64::new(0);
     let threads = options.threads.unwrap_or_else(|| {
         std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get)
     });
     let limit = options.minutes.map(|minutes| Duration::from_secs_f64(minutes * 60.0));
-    let at_least = options.at_least;
     let (results, arrived) = mpsc::channel();
     let (mut total, mut done, mut failures) = (TotalCounts::default(), 0_u64, Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..threads {
-            let (results, next, seeds) = (results.clone(), &next, seeds.clone());
+            let results = results.clone();
+            let next = &next;
             scope.spawn(move || {
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let is_late = limit.is_some_and(|limit| began.elapsed() >= limit);
-                    let stop = seed >= seeds.end || is_late && seed >= seeds.start + at_least;
-                    if stop || results.send(run_in_subprocess(seed, options)).is_err() {
+                    let n = next.fetch_add(1, Ordering::Relaxed);
+                    if n >= count || limit.is_some_and(|limit| began.elapsed() >= limit) {
+                        return;
+                    }
+                    let seed = nth_seed(n);
+                    if results.send((seed, run_in_subprocess(seed, options))).is_err() {
                         return;
                     }
                 }
             });
         }
         drop(results);
-        for result in arrived {
+        for (seed, result) in arrived {
             done += 1;
             match result {
-                Ok(outcome) => total.add(&outcome),
+                Ok(outcome) => total.add(seed, &outcome),
                 Err(failure) => {
                     report(&failure, options.storm);
                     failures.push(failure.seed);
                     // The others would most likely fail in the same way.
                     if failures.len() == 3 {
-                        next.store(seeds.end, Ordering::Relaxed);
+                        next.store(count, Ordering::Relaxed);
                     }
                 }
             }
@@ -223,46 +230,52 @@ fn run_many(options: &Options) -> ExitCode {
         failures.len()
     ));
     // A simulation in which nothing happens proves nothing.
-    let idle = total.missing_event(done);
-    if let Some(idle) = idle {
-        print_line(&format!("but too little happened: {idle}"));
-        return ExitCode::FAILURE;
+    let missing = if options.fixed || done >= 50 { total.missing(done >= 200) } else { Vec::new() };
+    if !missing.is_empty() {
+        print_line(&format!("too little happened; no seed has: {}", missing.join(", ")));
+        if options.fixed {
+            print_line(&format!(
+                "add one that has it to FIXED_SEEDS in {}; this shows which: scripts/simulate \
+                 --from 100 --seeds 20 --storm {FIXED_STORM}",
+                file!()
+            ));
+        }
     }
-    if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failures.is_empty() && missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The event counts of all seeds.
+/// For each kind of event, how often it happened in each seed that has it.
 #[derive(Debug, Default)]
-struct TotalCounts(BTreeMap<String, u64>);
+struct TotalCounts(BTreeMap<String, BTreeMap<u64, u64>>);
 
 impl TotalCounts {
-    fn add(&mut self, outcome: &SeedOutcome) {
-        for (what, count) in &outcome.counts {
-            *self.0.entry(what.clone()).or_default() += count;
+    fn add(&mut self, seed: u64, outcome: &SeedOutcome) {
+        for (what, count) in outcome.counts.iter().filter(|(_, count)| **count > 0) {
+            self.0.entry(what.clone()).or_default().insert(seed, *count);
         }
     }
 
-    /// An event that was expected in so many seeds and did not happen.
-    fn missing_event(&self, seeds: u64) -> Option<&'static str> {
-        if seeds < 50 {
-            return None;
-        }
-        let rare = run::EXPECTED_RARELY.into_iter().filter(|_| seeds >= 200);
-        let mut expected = run::EXPECTED
+    /// The events that were expected and did not happen.
+    fn missing(&self, with_rare: bool) -> Vec<&'static str> {
+        let expected = run::EXPECTED
             .into_iter()
             .chain(agents::EXPECTED)
             .chain(administrator::EXPECTED)
             .chain(declared::EXPECTED)
             .chain(pipeline::EXPECTED)
-            .chain(rare);
-        expected.find(|what| self.0.get(*what).is_none_or(|count| *count == 0))
+            .chain(run::EXPECTED_RARELY.into_iter().filter(|_| with_rare));
+        expected.filter(|what| !self.0.contains_key(*what)).collect()
     }
 }
 
 impl std::fmt::Display for TotalCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        for (what, count) in &self.0 {
-            writeln!(f, "{count:>12}  {what}")?;
+        for (what, by_seed) in &self.0 {
+            write!(f, "{:>12}  {what}", by_seed.values().sum::<u64>())?;
+            if by_seed.len() <= 5 {
+                write!(f, ", only in seeds {:?}", by_seed.keys())?;
+            }
+            writeln!(f)?;
         }
         Ok(())
     }

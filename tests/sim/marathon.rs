@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::cluster::{MARATHON, server_addr};
 use super::convergence::Divergence;
 use super::http::{self, Client};
-use super::random::below;
+use super::random::{below, has_workload};
 use super::user::{UserRequest, UserState};
 
 const GROUP: &str = "/apps";
@@ -50,7 +50,7 @@ async fn request(
 
 /// Runs until the storm ends, on half of the seeds.
 pub async fn client(api: Client, servers: usize, user_state: UserState) {
-    if below(2) == 0 {
+    if !has_workload("marathon", 2) {
         return;
     }
     let client = (&api, servers);

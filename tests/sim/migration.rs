@@ -19,7 +19,7 @@ use super::ensemble::{Ensemble, SERVERS, migrated_session, server_ip};
 use super::http::{self, Client};
 use super::kernel::HostId;
 use super::learner_handler::{CLIENT_PORT, QUORUM_PORT};
-use super::random::{below, between};
+use super::random::{below, between, has_workload};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -95,7 +95,7 @@ impl CutoverGate {
 impl Migration {
     /// Begins one, on some of the seeds.
     pub fn begin(cluster: &mut Cluster) -> Self {
-        if below(3) > 0 {
+        if !has_workload("migration", 3) {
             return Self(None);
         }
         let (ensemble, host) = Ensemble::start(cluster);

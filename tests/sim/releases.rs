@@ -11,7 +11,7 @@ use super::cluster::{API, server_addr};
 use super::convergence::Divergence;
 use super::http::{self, Client};
 use super::machine::{OWNER, WORKS};
-use super::random::below;
+use super::random::{below, has_workload};
 use super::user::{BATCH, UserRequest, UserState, submit};
 
 /// The workflow.
@@ -98,7 +98,7 @@ async fn request(
 
 /// Runs until the storm ends, on half of the seeds.
 pub async fn releases(api: Client, servers: usize, user_state: UserState) {
-    if below(2) == 0 {
+    if !has_workload("releases", 2) {
         return;
     }
     let (client, jobs) = ((&api, servers), jobs());

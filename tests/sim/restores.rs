@@ -12,8 +12,6 @@ use super::random::{below, between};
 use super::run::{CLIENTS, RECOVERY_TIMEOUT, start_clients};
 use super::sessions::{self, Ledger};
 
-/// One of so many seeds has restores.
-pub const SEED_PERIOD: u64 = 3;
 /// Duration of the phase with restores.
 const STORM: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

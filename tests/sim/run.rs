@@ -6,7 +6,6 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use orch::clock;
 use orch::net::SharedNet;
 use orch::state::znodes::ZnodeTree;
 use serde::{Deserialize, Serialize};
@@ -22,7 +21,7 @@ use super::kernel::{HostId, SimContext, with_context};
 use super::migration::Migration;
 use super::nemesis::Nemesis;
 use super::notifications;
-use super::random::below;
+use super::random::{has_workload, set_seed};
 use super::registers::{self, History};
 use super::restores;
 use super::sessions::{self, Ledger};
@@ -48,18 +47,22 @@ const MIGRATION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for the cluster to serve again.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 36] = [
+/// What must have happened at least once in the fixed seeds, and in any larger number of others.
+pub const EXPECTED: [&str; 43] = [
     "acknowledged writes",
     "alerts delivered",
+    "autoscaled services",
     "client cut off",
     "clock",
+    "clocks of all",
+    "clusters of five",
     "clusters upgraded",
     "clusters whose time was set",
     "connections lost",
     "copies that became exact",
     "copies that clients went over to",
     "cut",
+    "cut between two",
     "cut off from the ensemble",
     "cut one way",
     "disk full",
@@ -69,9 +72,11 @@ pub const EXPECTED: [&str; 36] = [
     "kill",
     "leadership handed over",
     "locks held",
+    "messages consumed",
     "nodes with a time to live",
     "pause",
     "power",
+    "power of all",
     "server taken out",
     "sessions expired",
     "sessions moved",
@@ -81,6 +86,7 @@ pub const EXPECTED: [&str; 36] = [
     "snapshots restored",
     "stale reads",
     "streams resumed",
+    "syncs of sources",
     "tasks of frameworks",
     "terms with a leader",
     "variables deleted",
@@ -154,7 +160,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
 
 /// Runs a seed on this thread.
 pub fn seed(seed: u64, plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
-    clock::seed_thread(seed);
+    set_seed(seed);
     framework::reset(seed);
     with_context(|scene| *scene = SimContext::default());
     let trace = Trace::new(plan.live_trace);
@@ -195,7 +201,7 @@ pub fn start_clients<C: Future<Output = ()> + Send + 'static>(
 }
 
 fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome {
-    let count = if below(4) == 0 { 5 } else { 3 };
+    let count = if has_workload("five servers", 4) { 5 } else { 3 };
     let (mut cluster, foundings) = if setup == Setup::Declared {
         declared::found(count, trace)
     } else {
@@ -290,9 +296,10 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
         }
         None => cluster.read(|state| ledger.check(state.zk())),
     }
-    let restores = cluster.gone_back().is_none() && below(restores::SEED_PERIOD) == 0;
+    let restores = cluster.gone_back().is_none() && has_workload("restores", 3);
     let restored = restores.then(|| restores::run(&mut cluster, &mut nemesis));
     let mut counts = nemesis.done.clone();
+    counts.insert("clusters of five", (count == 5).into());
     counts.insert("snapshots restored", restored.unwrap_or_default());
     counts.insert("clusters upgraded", upgraded.is_some().into());
     counts.insert("servers upgraded in the calm", upgraded.unwrap_or_default());

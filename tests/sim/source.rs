@@ -13,7 +13,7 @@ use super::cluster::{API, Cluster, server_addr};
 use super::http::{self, Client};
 use super::kernel::HostId;
 use super::outside::{Outside, REPOSITORY};
-use super::random::{below, between};
+use super::random::{below, between, has_workload};
 use super::run::start_clients;
 use super::user::{UserRequest, UserState, submit};
 
@@ -38,7 +38,7 @@ fn commit(outside: &Outside, release: &str, is_broken: bool) -> String {
 pub fn begin(cluster: &mut Cluster) -> Vec<HostId> {
     let (access, servers) = (cluster.access.clone(), cluster.servers.len());
     let outside = cluster.kernel.outside.clone();
-    start_clients(cluster, "pusher", 31, (below(3) == 0).into(), |_, net| {
+    start_clients(cluster, "pusher", 31, has_workload("source", 3).into(), |_, net| {
         push(Client::new(net, access.clone()), servers, outside.clone())
     })
 }

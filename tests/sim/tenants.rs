@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::convergence::Divergence;
 use super::http::Client;
-use super::random::below;
+use super::random::{below, has_workload};
 use super::user::{UserRequest, UserState, submit};
 
 const TEAMS: [&str; 2] = ["shop", "lab"];
@@ -54,7 +54,7 @@ fn random_request() -> UserRequest {
 
 /// Runs until the storm ends; in half of all seeds there is enough capacity for everything instead.
 pub async fn tenants(api: Client, servers: usize, user_state: UserState) {
-    if below(2) == 0 {
+    if !has_workload("tenants", 2) {
         return;
     }
     while !user_state.is_calm() {

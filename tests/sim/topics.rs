@@ -17,7 +17,7 @@ use orch::state::topics::{PutMode, TopicChange};
 use tokio::time::sleep;
 
 use super::cluster::Cluster;
-use super::random::{below, between};
+use super::random::{below, between, has_workload};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -70,7 +70,7 @@ fn ids() -> (TopicId, SubscriptionId) {
 
 /// Chooses a third of the seeds, before the servers start.
 pub fn begin() {
-    let is_used = below(3) == 0;
+    let is_used = has_workload("topics", 3);
     HISTORY.set(MessageHistory {
         is_publishing: is_used,
         is_consuming: is_used,

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::random::{below, between};
+use super::random::{between, has_workload};
 
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a cluster to write the format that all of its servers know.
@@ -22,7 +22,7 @@ impl Upgrade {
     /// One that is to begin within the storm, or never.
     pub fn new(cluster: &Cluster, storm: Duration) -> Self {
         let within = between(0, storm.as_millis() as u64);
-        Self { at: (below(2) == 0).then(|| cluster.kernel.now + within) }
+        Self { at: has_workload("upgrade", 2).then(|| cluster.kernel.now + within) }
     }
 
     /// Begins the upgrade when it is due.
