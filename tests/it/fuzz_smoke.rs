@@ -1,5 +1,5 @@
 //! Feeds every reader of outside bytes with valid inputs that were tampered with: a bounded
-//! number of cases from one seed. The same readers are fuzz targets under tests/fuzz.
+//! number of cases from one seed. The program in tests/fuzz feeds the same readers.
 
 use std::path::Path;
 
@@ -14,16 +14,18 @@ use rand::{RngExt, SeedableRng};
 mod readers;
 
 const SEED: u64 = 0x6f72_6368;
-const CASES: usize = 10_000;
+/// For each reader, unless `ORCH_FUZZ_CASES` has another number, as in the slow suite `fuzz`.
+const CASES: usize = 1_000;
 
 /// Runs `reader` on tampered copies of `inputs`; a panic names the case.
-fn feed(inputs: &[Vec<u8>], reader: fn(&[u8])) {
+fn feed(inputs: &[Vec<u8>], reader: readers::Reader) {
     assert!(!inputs.is_empty());
     let mut random = StdRng::seed_from_u64(SEED);
     for input in inputs {
         reader(input);
     }
-    for case in 0..CASES {
+    let cases = std::env::var("ORCH_FUZZ_CASES").map_or(CASES, |cases| cases.parse().unwrap());
+    for case in 0..cases {
         let mut bytes = inputs[random.random_range(0..inputs.len())].clone();
         for _ in 0..random.random_range(1..6) {
             tamper(&mut bytes, inputs, &mut random);
@@ -90,6 +92,17 @@ fn example_commands() -> Vec<Request> {
         if_index: Some(0),
     });
     commands.into_iter().map(Request::from).collect()
+}
+
+#[test]
+fn the_fuzzer_has_every_reader() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/readers");
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap();
+        let is_listed = readers::ALL.iter().any(|(listed, _)| name == *listed);
+        assert!(is_listed || name == "mod", "{} is not in readers::ALL", path.display());
+    }
 }
 
 #[test]

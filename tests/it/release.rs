@@ -55,10 +55,9 @@ fn quickstart_shows_a_healthy_service_and_leaves_nothing_running() {
 #[test]
 fn a_release_can_t_be_made_to_crash() {
     for (program, expected) in [(support::program(), true), (&handed_out(), false)] {
-        let bytes = std::fs::read(program).unwrap();
         for word in ["ORCH_FAULT_POINT", "ORCH_TEST_", "journal-torn"] {
-            let found = bytes.windows(word.len()).any(|part| part == word.as_bytes());
-            assert_eq!(found, expected, "{word} in {}", program.display());
+            let grep = Command::new("grep").args(["-qF", word]).arg(program).status().unwrap();
+            assert_eq!(grep.code(), Some(i32::from(!expected)), "{word} in {}", program.display());
         }
     }
 }

@@ -3,7 +3,7 @@
 //   ORCH_CONSOLE        the address of the console
 //   ORCH_CONSOLE_TOKEN  an API token, if the cluster asks for one
 //   ORCH_CONSOLE_RULES  host names that are not in any DNS
-//   CHROMIUM            the browser [default: chromium]
+//   CHROMIUM            the browser [default: chromium-headless-shell]
 import { chromium } from 'playwright-core';
 import { alerts } from './alerts.mjs';
 import { incident } from './incident.mjs';
@@ -20,7 +20,7 @@ const url = process.env.ORCH_CONSOLE ?? 'http://127.0.0.1:7400';
 
 const browser = await chromium.launch({
   timeout: PATIENCE_MS,
-  executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
+  executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium-headless-shell',
   // It must not look for servers of its own.
   args: [
     '--disable-quic',

@@ -29,3 +29,37 @@ pub mod zookeeper_log;
 pub mod zookeeper_message;
 pub mod zookeeper_settings;
 pub mod zookeeper_snapshot;
+
+pub type Reader = fn(&[u8]);
+
+/// Each reader, by the name of its file.
+pub const ALL: &[(&str, Reader)] = &[
+    ("audit_log", audit_log::feed),
+    ("certificate", certificate::feed),
+    ("compose", compose::feed),
+    ("cron", cron::feed),
+    ("dns", dns::feed),
+    ("expression", expression::feed),
+    ("fetched", fetched::feed),
+    ("git", git::feed),
+    ("identity", identity::feed),
+    ("job_file", job_file::feed),
+    ("log_entry", log_entry::feed),
+    ("marathon", marathon::feed),
+    ("measurements", measurements::feed),
+    ("mesos", mesos::feed),
+    ("message", message::feed),
+    ("nats", nats::feed),
+    ("netlink", netlink::feed),
+    ("policy", policy::feed),
+    ("promql", promql::feed),
+    ("proxy", proxy::feed),
+    ("session", session::feed),
+    ("snapshot", snapshot::feed),
+    ("step_outputs", step_outputs::feed),
+    ("volume", volume::feed),
+    ("zookeeper_log", zookeeper_log::feed),
+    ("zookeeper_message", zookeeper_message::feed),
+    ("zookeeper_settings", zookeeper_settings::feed),
+    ("zookeeper_snapshot", zookeeper_snapshot::feed),
+];

@@ -162,7 +162,10 @@ fn value(number: usize) -> Vec<u8> {
         _ if number.is_multiple_of(3) => 12_000,
         _ => 50,
     };
-    path(number).bytes().cycle().take(length).collect()
+    let name = path(number);
+    let mut bytes = name.repeat(length / name.len() + 1).into_bytes();
+    bytes.truncate(length);
+    bytes
 }
 
 impl Victim {

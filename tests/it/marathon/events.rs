@@ -98,7 +98,7 @@ fn a_stream_that_falls_behind_the_kept_events_is_closed() {
         marathon.put("/v2/apps/big?force=true", &app).ok();
     }
     let oldest = || {
-        let events = cluster.http("s1").get("/v1/events?follow=false&since=1");
+        let events = cluster.http("s1").get("/v1/events?follow=false&since=1&limit=1");
         events.status
     };
     let mut turn = 0;
