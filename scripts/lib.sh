@@ -196,8 +196,6 @@ need_node_packages() {
   echo "$*" >"$directory/packages"
 }
 
-need_chromium() { need chromium chromium; }
-
 # A directory with a fresh Debian 12, kept for the next run, and the tools that test the package in it.
 DEBIAN=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/debian-12")
 need_debian() {
@@ -315,10 +313,36 @@ make_image() {
   rm -rf "$root"
 }
 
-# --- the simulation ---------------------------------------------------------------------------
+# --- the build that is tested -----------------------------------------------------------------
 
-# Needed to seed tokio's runtime: without it, a seed does not determine a run.
-SIMULATION_FLAGS='--cfg tokio_unstable'
+# Tests, the simulation and the slow suites share one build: these are Cargo's options for it, and
+# the directory of its program.
+TEST_BUILD=(--locked --workspace --features orch/simulation)
+BUILT=$(realpath -m "${CARGO_TARGET_DIR:-target}/ci")
+
+# Sets its environment. Clippy is the compiler of the project's own packages. The simulation needs
+# `tokio_unstable` to seed tokio's runtime.
+use_test_build() {
+  need_build_tools
+  has clippy-driver || fail 'Clippy is missing' 'Run:  rustup component add clippy'
+  local flags='--cfg tokio_unstable -D warnings'
+  [[ ${RUSTFLAGS-} == *"$flags" ]] || export RUSTFLAGS="${RUSTFLAGS-} $flags"
+  export RUSTC_WORKSPACE_WRAPPER=clippy-driver CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+}
+
+need_nextest() {
+  cargo nextest --version >/dev/null 2>&1 && return 0
+  note 'installing cargo-nextest (from crates.io)'
+  env -u RUSTFLAGS -u RUSTC_WRAPPER -u RUSTC_WORKSPACE_WRAPPER \
+    cargo install --quiet --locked --debug cargo-nextest@0.9.143 ||
+    fail 'cargo-nextest is missing' 'Install it from https://nexte.st and run this again.'
+}
+
+# run_tests [OPTION…] [NAME…] : by cargo-nextest, with its options.
+run_tests() { cargo nextest run --cargo-profile ci "${TEST_BUILD[@]}" "$@"; }
+
+# run_named_tests NAME… : the black-box tests whose names contain one of these, also ignored ones.
+run_named_tests() { run_tests --test it --run-ignored all "$@"; }
 
 # --- the program ------------------------------------------------------------------------------
 
@@ -336,8 +360,8 @@ build_static() {
   # Options of Rust's own linker, which it has only for this architecture.
   [ "$profile$(uname -m)" != distx86_64 ] ||
     smaller=('-Clink-arg=-Wl,--icf=all' '-Clink-arg=-Wl,-z,pack-relative-relocs')
-  # Incremental builds and debug information would only make this build slower.
-  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=0 cargo rustc --profile "$profile" --locked --bin orch "$@" -- \
+  # An incremental build would only be slower.
+  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo rustc --profile "$profile" --locked --bin orch "$@" -- \
     -C target-feature=+crt-static -C debug-assertions=off -C strip=symbols "${smaller[@]}"
   ORCH_BINARY=${CARGO_TARGET_DIR:-$PROJECT_DIR/target}/${profile/#dev/debug}/orch
 }

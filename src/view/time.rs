@@ -76,23 +76,3 @@ impl<'de> Deserialize<'de> for Time {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_reads_as_it_is_written() {
-        let at = Time(Timestamp(1_795_164_660_123));
-        assert_eq!(at.to_string(), "2026-11-20T08:51:00.123Z");
-        assert_eq!(at.to_string().parse(), Ok(at));
-        assert!(Time(Timestamp(u64::MAX)).to_string().starts_with("9999-12-30T"));
-        let clock = |text| Time::parse_or_time_of_day(text, at.0).map(|at| at.to_string());
-        assert_eq!(clock("02:40").unwrap(), "2026-11-20T02:40:00.000Z");
-        assert_eq!(clock("08:51:01").unwrap(), "2026-11-19T08:51:01.000Z");
-        assert!(clock("2026-11-20T08:51:00Z").is_ok() && clock("25:00").is_err());
-        for bad in ["", "yesterday", "1960-01-01T00:00:00Z", "2026-11-20"] {
-            assert!(bad.parse::<Time>().is_err(), "{bad}");
-        }
-    }
-}

@@ -132,18 +132,3 @@ pub fn matches_name(name: &str, project: &str, typed: &str) -> bool {
     let prefix = in_job.strip_suffix(typed).and_then(|rest| rest.strip_suffix('_'));
     name == typed || in_job == typed || prefix.is_some_and(|it| it.replace('_', "-") == project)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_volume_has_the_names_of_its_files() {
-        for name in ["data", "my-shop_data", "my_shop_data", "orch-isolated-my-shop.my_shop_data"] {
-            assert!(matches_name(name, "my-shop", "data") && matches_name(name, "my-shop", name));
-        }
-        for name in ["bank_data", "my-shop_old_data", "my-shopdata"] {
-            assert!(!matches_name(name, "my-shop", "data"), "{name}");
-        }
-    }
-}

@@ -285,17 +285,21 @@ fn no_test_file_is_forgotten() {
     none(&faults);
 }
 
-/// `state` has `test = false`, so a test in one of its files only runs if `tests/state` includes it.
+/// In a package with `test = false`, a test only runs if `tests/state` includes its file.
 #[test]
-fn no_test_of_the_state_is_forgotten() {
+fn no_unit_test_is_forgotten() {
     let mut files = Vec::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/state"), &mut files);
     let tests: String = files.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     let mut faults = Vec::new();
-    for file in sources().iter().filter(|file| file.package == "state") {
+    let is_untested = |file: &&Source| {
+        let manifest = fs::read_to_string(root().join(&file.package).join("Cargo.toml"));
+        manifest.is_ok_and(|manifest| manifest.contains("\ntest = false"))
+    };
+    for file in sources().iter().filter(is_untested) {
         let has_tests = file.text.contains("#[test]") || file.text.contains("cfg(test)");
         if has_tests && !tests.contains(&format!("/src/{}\"]", file.relative)) {
-            faults.push(format!("src/{}: move its tests to tests/state", file.relative));
+            faults.push(format!("src/{}: its tests never run; move them to tests/", file.relative));
         }
     }
     none(&faults);

@@ -75,6 +75,7 @@ mod traces;
 mod traffic;
 mod trouble;
 mod upgrades;
+mod view;
 mod volumes;
 mod workflows;
 mod zookeeper;

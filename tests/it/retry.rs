@@ -2,16 +2,12 @@
 
 use std::process::Command;
 
-/// The output of `cargo test` for a program in which these tests have failed.
-fn results(program: &str, failed: &[&str]) -> String {
-    let names: String = failed.iter().map(|name| format!("    {name}\n")).collect();
-    let end = match failed {
-        [] => "test result: ok. 1 passed".to_owned(),
-        _ => format!(
-            "failures:\n\n---- x stdout ----\n    indented\n\nfailures:\n{names}\ntest result: FAILED. 1 passed"
-        ),
-    };
-    format!("     Running {program} (target/debug/deps/x)\n\n{end}\n")
+/// The output of cargo-nextest for a run in which these tests have failed.
+fn results(failed: &[&str]) -> String {
+    let lines: String =
+        failed.iter().map(|name| format!("        FAIL [   1.250s] ( 3/20) {name}\n")).collect();
+    let passed = 20 - failed.len();
+    format!("{lines}     Summary [  12.000s] 20 tests run: {passed} passed, …\n{lines}error: …\n")
 }
 
 /// Whether the run passes, and its summary, if tests named `flaky…` pass alone.
@@ -28,20 +24,23 @@ fn retry(results: &str) -> (bool, String) {
 
 #[test]
 fn only_up_to_three_black_box_tests_may_pass_the_second_time() {
-    let (unit, black_box) = ("unittests lib.rs", "tests/it/main.rs");
-    let flaky = ["flaky::a", "flaky::b", "flaky::c", "flaky::d"];
-    let three = results(black_box, &flaky[..3]) + &results(unit, &[]);
+    let flaky =
+        ["orch::it flaky::a", "orch::it flaky::b", "orch::it flaky::c", "orch::it flaky::d"];
+    let three = results(&flaky[..3]);
     assert_eq!(
         retry(&three),
         (true, "FLAKY flaky::a\nFLAKY flaky::b\nFLAKY flaky::c\n".to_owned())
     );
-    let (passes, summary) = retry(&results(black_box, &flaky));
+    let (passes, summary) = retry(&results(&flaky));
     assert!(!passes && summary.ends_with("4 flaky tests; the maximum is 3\n"), "{summary}");
-    let broken = retry(&results(black_box, &["broken", "flaky::a"]));
+    let broken = retry(&results(&["orch::it broken", flaky[0]]));
     assert_eq!(broken, (false, "FAILED broken\nFLAKY flaky::a\n".to_owned()));
-    let killed = "     Running unittests lib.rs (x)\nerror: signal 9\n";
-    for other in [results(unit, &flaky[..1]).as_str(), killed] {
-        assert!(!retry(&format!("{three}{other}")).0, "{other}");
+    let unit = results(&[flaky[0], "orch-model flaky::unit"]);
+    let cancelled = three.replace("20 tests run", "12/20 tests run");
+    assert!(retry(&three.replace("FAIL [", "FAIL + LEAK [")).0);
+    let hung = three.replace("FAIL [", "TIMEOUT [");
+    let unlisted = three.replace("17 passed", "16 passed");
+    for other in [&unit, &cancelled, &hung, &unlisted, "error: could not compile"] {
+        assert!(!retry(other).0, "{other}");
     }
-    assert!(!retry("error: could not compile").0);
 }

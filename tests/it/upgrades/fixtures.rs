@@ -421,10 +421,10 @@ fn the_files_of_servers_agents_and_proxies_of_every_release_are_used() {
 #[test]
 fn an_agent_of_every_release_restores_its_cluster_network() {
     for (path, manifest) in releases() {
-        let archive = path.join("docker-agent.tar.gz");
-        if !archive.exists() {
+        if ["0.1.0", "0.2.0"].contains(&manifest.version.as_str()) {
             continue;
         }
+        let archive = path.join("docker-agent.tar.gz");
         let (mut cluster, _) = server_at(&manifest);
         cluster.add_agent("n3", &["--runtime", "process", "--network-proxy", "--dns-addr", "none"]);
         unpack(&archive, &cluster.member("n3").data_dir);
