@@ -6,7 +6,6 @@ mod transports;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +23,7 @@ use crate::rpc::{self, v1};
 use crate::services::Services;
 
 const SECOND: Duration = Duration::from_secs(1);
+const RESERVATION_PORT: u16 = 7599;
 const HTTP_PORT: u16 = 7600;
 const ORCH: u16 = 7601;
 const HAPROXY: u16 = 7602;
@@ -44,11 +44,20 @@ async fn soon<T>(work: impl Future<Output = T>) -> T {
     timeout(60 * SECOND, work).await.expect("timed out")
 }
 
+/// An address that no other test has, in this process or another. It stays reserved until the
+/// process ends, as its proxy does. The search starts at the process ID, so that an address is not
+/// used again at once.
+fn reserve_address() -> IpAddr {
+    let numbers = (0..=u16::MAX).map(|offset| offset.wrapping_add(std::process::id() as u16));
+    let mut all = numbers.map(u16::to_be_bytes).map(|[a, b]| IpAddr::from([127, 52, a, b]));
+    let lock = |ip: &IpAddr| std::net::UdpSocket::bind((*ip, RESERVATION_PORT));
+    all.find(|ip| lock(ip).map(std::mem::forget).is_ok()).expect("a free loopback address")
+}
+
 impl Fixture {
     /// Starts orch on an address of its own; clients connect to its port for host names.
     async fn exposing(expose: &str, configure: impl FnOnce(&mut Config)) -> Self {
-        static NEXT: AtomicU8 = AtomicU8::new(1);
-        let ip = IpAddr::from([127, 52, std::process::id() as u8, NEXT.fetch_add(1, Relaxed)]);
+        let ip = reserve_address();
         let (replica, directory) =
             (TcpListener::bind((ip, 0)).await.unwrap(), tempfile::tempdir().unwrap());
         let mut config = Config::new(
