@@ -59,6 +59,7 @@ pub struct EgressRules {
     /// None: it trusts the authorities of the host.
     pub tls: Option<rustls::ClientConfig>,
     pub sends_user_agent: bool,
+    pub reuses_connections: bool,
     pub connect_timeout: Option<Duration>,
     /// How long a server may send nothing.
     pub read_timeout: Option<Duration>,
@@ -72,6 +73,7 @@ impl EgressRules {
             redirects: None,
             tls: None,
             sends_user_agent: false,
+            reuses_connections: true,
             connect_timeout: None,
             read_timeout: None,
         }

@@ -61,6 +61,9 @@ fn connection_pool(rules: &EgressRules) -> Result<Client, EgressError> {
     if rules.sends_user_agent {
         builder = builder.user_agent(concat!("orch/", env!("CARGO_PKG_VERSION")));
     }
+    if !rules.reuses_connections {
+        builder = builder.pool_max_idle_per_host(0);
+    }
     if let Some(timeout) = rules.connect_timeout {
         builder = builder.connect_timeout(timeout);
     }

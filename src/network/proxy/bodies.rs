@@ -1,6 +1,7 @@
 //! Request and response bodies in the proxy. Nothing is buffered: each frame is forwarded as it
 //! arrives.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -15,6 +16,7 @@ use tokio::time::Sleep;
 
 use super::backend::ReplicaGuard;
 use super::forward::Forwarding;
+use super::private_conns::PrivateConns;
 use super::replica::Http1Conn;
 use super::timeout_stream::LastRequest;
 use crate::env::root_source;
@@ -137,6 +139,8 @@ impl Body for RequestBody {
 pub(super) enum UpstreamConn {
     /// HTTP/1.1, with the thread that may reuse it.
     Http1(Http1Conn, Option<usize>),
+    /// HTTP/1.1, and only this client may reuse it.
+    Private(Http1Conn, Arc<PrivateConns>, IpAddr),
     /// HTTP/1.1, and the response ends with the connection.
     UntilClose { _conn: Http1Conn },
     /// HTTP/2, shared with other requests.
@@ -177,8 +181,11 @@ impl ResponseGuard {
 
     /// The response is complete: its connection can be reused.
     fn end(self) {
-        if let UpstreamConn::Http1(line, Some(thread)) = self.source {
-            self.replica_guard.replica.release(thread, line);
+        let replica = &self.replica_guard.replica;
+        match self.source {
+            UpstreamConn::Http1(conn, Some(thread)) => replica.release(thread, conn),
+            UpstreamConn::Private(conn, owner, from) => owner.release(from, replica, conn),
+            _ => {}
         }
     }
 }

@@ -18,7 +18,8 @@ use super::backend::{Backend, PickContext, ReplicaGuard};
 use super::bodies::{RequestBody, RequestBodyError, ResponseBody, StreamGuard, UpstreamConn};
 use super::connector::Connector;
 use super::error::ForwardError;
-use super::replica::ConnReuse;
+use super::private_conns::authenticates_connection;
+use super::replica::{ConnReuse, Http1Conn, Replica};
 use super::request::ClientConn;
 use super::{headers, interim, tcp};
 use crate::env::root_source;
@@ -27,6 +28,8 @@ use crate::env::root_source;
 const ATTEMPTS: usize = 4;
 /// Size of a body that a host accepts even while the replica reads slowly.
 const SMALL_BODY_BYTES: u64 = 32 << 10;
+/// Time for a client's private connection to become ready for its next request.
+const PRIVATE_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The cause of a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +105,7 @@ impl Forwarding<'_> {
         }
         let sticky_alloc =
             exposed.sticky.then(|| headers::sticky_alloc(&request.headers, backend)).flatten();
+        let wanted_alloc = client.private.alloc(self.from, backend).or(sticky_alloc);
         let (has_body, length) = (!body.is_end_stream(), body.size_hint().exact());
         // What changes nothing, and has nothing to send again, may be sent twice.
         let repeatable = request.method.is_idempotent() && !has_body;
@@ -123,11 +127,7 @@ impl Forwarding<'_> {
         }
         let is_long = has_body && length.is_none_or(|length| length > SMALL_BODY_BYTES);
         let mut reuse = match repeatable {
-            _ if upgrade.is_some()
-                || expects
-                || is_long
-                || exposed.rules.proxy_protocol.is_some() =>
-            {
+            _ if upgrade.is_some() || expects || is_long || self.is_personal(&request) => {
                 ConnReuse::Dedicated
             }
             true => ConnReuse::Any,
@@ -138,8 +138,12 @@ impl Forwarding<'_> {
         let mut was_closed = false;
         while let Some(mut request) = next.take() {
             let began = client.shared.now();
-            let context =
-                PickContext { from: self.from, sticky_alloc, failed: &failed, now: began };
+            let context = PickContext {
+                from: self.from,
+                sticky_alloc: wanted_alloc,
+                failed: &failed,
+                now: began,
+            };
             let Some(replica) = same_replica.take().or_else(|| backend.pick(context)) else {
                 break;
             };
@@ -215,6 +219,19 @@ impl Forwarding<'_> {
         Err(error)
     }
 
+    /// Whether the replica may attribute the connection of a request to its client.
+    fn is_personal(&self, request: &Request<RequestBody>) -> bool {
+        self.backend.exposed.rules.proxy_protocol.is_some()
+            || authenticates_connection(request.headers())
+    }
+
+    /// The client's private connection to a replica, if it has one that is still open.
+    async fn private_conn(&self, replica: &Arc<Replica>) -> Option<Http1Conn> {
+        let mut conn = self.client.private.take(self.from, replica)?;
+        timeout(PRIVATE_READY_TIMEOUT, conn.ready()).await.ok()?.ok()?;
+        Some(conn)
+    }
+
     /// Sends a request to one replica.
     async fn attempt(
         &self,
@@ -231,7 +248,8 @@ impl Forwarding<'_> {
             client: (SocketAddr::new(self.from, self.client.peer.port()), self.client.local),
         };
         if request.version() == Version::HTTP_2 {
-            let mut bundle = match Box::pin(replica.http2_conn(thread, &connector)).await {
+            let opening = replica.http2_conn(thread, !self.is_personal(&request), &connector);
+            let mut bundle = match Box::pin(opening).await {
                 Ok(bundle) => bundle,
                 Err(error) => return Err(AttemptError::connect(&error, request)),
             };
@@ -249,18 +267,27 @@ impl Forwarding<'_> {
                 }
             };
         }
-        let (mut line, idle_since) = match replica.http1_conn(thread, reuse, &connector).await {
+        let private = self.private_conn(&replica).await;
+        let is_private = private.is_some() || authenticates_connection(request.headers());
+        let is_reused = private.is_some();
+        let conn = match private {
+            Some(conn) => Ok((conn, None)),
+            None => replica.http1_conn(thread, reuse, &connector).await,
+        };
+        let (mut line, idle_since) = match conn {
             Ok(line) => line,
             Err(error) => return Err(AttemptError::connect(&error, request)),
         };
         let mut response = line.try_send_request(*request).await.map_err(|error| {
             let is_response = error.error().is_parse();
             let mut error = AttemptError::sent(error);
-            if let Some(since) = idle_since
+            if (is_reused || idle_since.is_some())
                 && error.fault == FailureCause::Replica
                 && !is_response
             {
-                replica.record_idle_close(since.elapsed());
+                if let Some(since) = idle_since {
+                    replica.record_idle_close(since.elapsed());
+                }
                 error.fault = FailureCause::ClosedIdle;
             }
             error
@@ -287,13 +314,15 @@ impl Forwarding<'_> {
                 Ok(Response::from_parts(parts, ResponseBody::text("")))
             }
             None => {
-                let source = if is_delimited || response.body().is_end_stream() {
+                let source = if !is_delimited && !response.body().is_end_stream() {
+                    UpstreamConn::UntilClose { _conn: line }
+                } else if is_private || authenticates_connection(response.headers()) {
+                    UpstreamConn::Private(line, self.client.private.clone(), self.from)
+                } else {
                     UpstreamConn::Http1(
                         line,
                         Some(thread).filter(|_| reuse != ConnReuse::Dedicated),
                     )
-                } else {
-                    UpstreamConn::UntilClose { _conn: line }
                 };
                 Ok(response.map(|body| ResponseBody::proxied(body, replica_guard, source)))
             }

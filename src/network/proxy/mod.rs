@@ -26,6 +26,7 @@ mod interim;
 mod listeners;
 mod liveness;
 mod metrics;
+mod private_conns;
 mod proxy_protocol;
 mod reconciler;
 mod replica;

@@ -56,8 +56,8 @@ pub(super) enum ConnReuse {
     Fresh,
     /// None, since one was closed by the replica; later requests may reuse the new one.
     New,
-    /// None: it gets its own, from which the replica may read slowly. For long uploads and
-    /// upgrades.
+    /// None: it gets its own, from which the replica may read slowly. For long uploads,
+    /// upgrades, and credentials that apply to the connection.
     Dedicated,
 }
 
@@ -209,10 +209,12 @@ impl Replica {
         }
     }
 
-    /// An HTTP/2 connection with capacity for one more request.
+    /// An HTTP/2 connection with capacity for one more request; unless `is_shared`, a new one for
+    /// this request alone.
     pub(super) async fn http2_conn(
         &self,
         thread: usize,
+        is_shared: bool,
         connector: &Connector<'_>,
     ) -> io::Result<Http2Conn> {
         let Some(bundles) = self.http2_conns.get(thread) else {
@@ -223,7 +225,8 @@ impl Replica {
             bundles.retain(|bundle| !bundle.sender.is_closed());
             bundles.iter().find(|bundle| bundle.streams.load(Relaxed) < STREAMS_MAX).cloned()
         };
-        if let Some(mut bundle) = free()
+        if is_shared
+            && let Some(mut bundle) = free()
             && bundle.sender.ready().await.is_ok()
         {
             return Ok(bundle);
@@ -237,8 +240,7 @@ impl Replica {
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection);
         let bundle = Http2Conn { sender, streams: Arc::default() };
-        // With a client's address in its header, it is that client's alone.
-        if connector.backend.exposed.rules.proxy_protocol.is_none() {
+        if is_shared {
             lock(bundles).push(bundle.clone());
         }
         Ok(bundle)

@@ -16,6 +16,7 @@ use super::callers::CallerGuard;
 use super::error::{ForwardError, text_response};
 use super::forward::Forwarding;
 use super::headers::{self, ClientOrigin};
+use super::private_conns::PrivateConns;
 use super::table::normalize_host;
 use super::timeout_stream::LastRequest;
 use super::{Shared, lock};
@@ -40,6 +41,7 @@ pub(super) struct ClientConn {
     pub(super) port: Option<u16>,
     /// Counts it once for each service that it has called, by the ID of that service's table.
     pub(super) callers: Mutex<BTreeMap<usize, CallerGuard>>,
+    pub(super) private: Arc<PrivateConns>,
 }
 
 pub(super) async fn handle_request(

@@ -1,6 +1,7 @@
 //! A proxy between scripted clients and replicas. Where HAProxy has to do the same, it gets the same
 //! script.
 
+mod connection_auth;
 mod rules;
 mod transports;
 
@@ -57,6 +58,11 @@ fn reserve_address() -> IpAddr {
 impl Fixture {
     /// Starts orch on an address of its own; clients connect to its port for host names.
     async fn exposing(expose: &str, configure: impl FnOnce(&mut Config)) -> Self {
+        Self::with_replicas(1, expose, configure).await
+    }
+
+    /// All replicas have the same address.
+    async fn with_replicas(count: u64, expose: &str, configure: impl FnOnce(&mut Config)) -> Self {
         let ip = reserve_address();
         let (replica, directory) =
             (TcpListener::bind((ip, 0)).await.unwrap(), tempfile::tempdir().unwrap());
@@ -67,7 +73,7 @@ impl Fixture {
             [HTTP_PORT, HTTPS_PORT],
         );
         configure(&mut config);
-        start_orch(replica.local_addr().unwrap(), expose, config);
+        start_orch(replica.local_addr().unwrap(), count, expose, config);
         Self { address: (ip, HTTP_PORT).into(), replica, directory, _haproxy: None }
     }
 
@@ -133,13 +139,13 @@ impl Fixture {
 }
 
 /// Starts a proxy for a job whose ports `web`, `other` and `udp` all lead to `replica`.
-fn start_orch(replica: SocketAddr, expose: &str, config: Config) {
+fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) {
     let file = format!(
         "job: shop\nreplicas: 1\nimage: a\nports: {{ web: 1, other: 2, udp: 3/udp }}\nexpose: {{ {expose} }}"
     );
     let job = orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0);
     let [exposed, restricted] = rpc::pack_exposed(&job.expose);
-    let ports = (0..3)
+    let ports: Vec<_> = (0..3)
         .map(|port| v1::ReplicaPort { port, number: replica.port().into(), host: String::new() })
         .collect();
     let service = v1::Service {
@@ -148,11 +154,14 @@ fn start_orch(replica: SocketAddr, expose: &str, config: Config) {
         ports: ["web", "other", "udp"]
             .map(|name| v1::ServicePort { name: name.into(), udp: name == "udp" })
             .into(),
-        replicas: vec![v1::ServiceReplica {
-            host: replica.ip().to_string(),
-            ports,
-            ..Default::default()
-        }],
+        replicas: (0..count)
+            .map(|alloc| v1::ServiceReplica {
+                alloc,
+                host: replica.ip().to_string(),
+                ports: ports.clone(),
+                ..Default::default()
+            })
+            .collect(),
         exposed,
         restricted,
         ..Default::default()

@@ -74,6 +74,7 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
         origin,
         port,
         callers: Mutex::default(),
+        private: Arc::default(),
     };
     let mut serving = std::pin::pin!(http(client.into(), stream));
     let with_batches = std::future::poll_fn(|cx| {

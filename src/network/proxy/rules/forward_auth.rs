@@ -14,6 +14,7 @@ use crate::proxy::bodies::ResponseBody;
 use crate::proxy::error::ForwardError;
 use crate::proxy::forward::Forwarding;
 use crate::proxy::headers::{remove_hop_by_hop, remove_with_aliases};
+use crate::proxy::private_conns::authenticates_connection;
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of a response, such as a login page.
@@ -67,7 +68,10 @@ impl ForwardAuth {
                 question.headers.insert(name, value.parse().map_err(unavailable)?);
             }
         }
-        let client = &of.client.shared.rules.auth_clients[usize::from(may_be_local)];
+        let rules = &of.client.shared.rules;
+        // The service may sign in the connection, which no other request must use then.
+        let is_shared = !authenticates_connection(&question.headers);
+        let client = &rules.auth_clients[usize::from(may_be_local)][usize::from(is_shared)];
         let mut answer = client.send(question).await.map_err(|error| match error {
             EgressError::Forbidden => unavailable("proxies don't call this address"),
             error => unavailable(error),

@@ -33,21 +33,25 @@ pub(super) struct RuleState {
     rates: RateLimiter,
     /// Passwords are verified on at most half of the cores.
     hashing: Arc<Semaphore>,
-    /// For `auth.forward`: without and with loopback addresses.
-    auth_clients: [EgressClient; 2],
+    /// For `auth.forward`: without and with loopback addresses, each without and with reuse of
+    /// connections.
+    auth_clients: [[EgressClient; 2]; 2],
 }
 
 impl RuleState {
     pub(super) fn new(config: &Config, env: &Env) -> Self {
-        let client = |loopback| {
-            EgressClient::new(&env.egress, EgressRules::new(EgressRoute::Restricted(loopback)))
+        let clients = |loopback| {
+            [false, true].map(|reuses_connections| {
+                let rules = EgressRules::new(EgressRoute::Restricted(loopback));
+                EgressClient::new(&env.egress, EgressRules { reuses_connections, ..rules })
+            })
         };
         Self {
             access_log: AccessLog::new(&config.data_dir),
             clock: env.clock.clone(),
             rates: RateLimiter::default(),
             hashing: Semaphore::new(workers::count().div_ceil(2)).into(),
-            auth_clients: [Loopback::Refused, Loopback::Allowed].map(client),
+            auth_clients: [Loopback::Refused, Loopback::Allowed].map(clients),
         }
     }
 }
