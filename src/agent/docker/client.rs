@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, ContainerSummaryStateEnum};
+use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http::uri::{PathAndQuery, Uri};
@@ -25,6 +25,7 @@ use serde_json::{Map, Value, json};
 use tokio::net::UnixStream;
 
 use super::cgroups::EngineCgroups;
+use super::inspection::ContainerInspection;
 use crate::agent::runtime::RuntimeError;
 use crate::limits::ENGINE_ANSWER_BYTES_MAX;
 
@@ -164,15 +165,12 @@ impl Client {
         read(Value::Array(rows))
     }
 
-    /// Inspects a container, and returns the fields that the agent uses.
     pub(super) async fn inspect(
         &self,
         container: &str,
-    ) -> Result<ContainerInspectResponse, RuntimeError> {
+    ) -> Result<ContainerInspection, RuntimeError> {
         let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
-        let mut found: Value = self.get(&format!("/containers/{container}/json")).await?;
-        sanitize_inspection(&mut found);
-        read(found)
+        self.get(&format!("/containers/{container}/json")).await
     }
 
     /// Starts a command on a terminal, and returns its input and output.
@@ -284,7 +282,8 @@ fn with_version(version: &str, uri: &Uri) -> Option<Uri> {
 /// unknown value would make the whole list unreadable.
 fn sanitize_row(row: &mut Value) {
     let Some(row) = row.as_object_mut() else { return };
-    retain_keys(row, &["Id", "Names", "Image", "Labels", "State", "Ports", "SizeRw"]);
+    let keys = ["Id", "Names", "Image", "Labels", "State", "Ports", "SizeRw"];
+    row.retain(|key, _| keys.contains(&key.as_str()));
     let Some(Value::String(state)) = row.get_mut("State") else { return };
     if state.parse::<ContainerSummaryStateEnum>().is_err() {
         *state = match state.as_str() {
@@ -295,34 +294,6 @@ fn sanitize_row(row: &mut Value) {
         }
         .to_owned();
     }
-}
-
-/// The same for the response to an inspection.
-fn sanitize_inspection(container: &mut Value) {
-    let Some(container) = container.as_object_mut() else { return };
-    retain_keys(container, &["Id", "State", "Config", "HostConfig", "LogPath", "NetworkSettings"]);
-    let mut keep_in = |part: &str, keys: &[&str]| {
-        if let Some(Value::Object(part)) = container.get_mut(part) {
-            retain_keys(part, keys);
-        }
-    };
-    keep_in(
-        "State",
-        &["Running", "Pid", "OOMKilled", "ExitCode", "Error", "StartedAt", "FinishedAt"],
-    );
-    keep_in("Config", &["Env", "Labels", "WorkingDir"]);
-    keep_in("HostConfig", &["LogConfig", "Mounts", "NetworkMode"]);
-    keep_in("NetworkSettings", &["Networks"]);
-    let mounts = container.get_mut("HostConfig").and_then(|config| config.get_mut("Mounts"));
-    for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some(mount) = mount.as_object_mut() {
-            retain_keys(mount, &["Source", "Target"]);
-        }
-    }
-}
-
-fn retain_keys(object: &mut Map<String, Value>, keys: &[&str]) {
-    object.retain(|key, _| keys.contains(&key.as_str()));
 }
 
 #[cfg(test)]
@@ -348,14 +319,13 @@ mod tests {
         let rows: Vec<ContainerSummary> = read(rows).unwrap();
         let states: Vec<_> = rows.iter().map(|row| row.state.unwrap().to_string()).collect();
         assert_eq!(states, ["exited", "running", "exited"]);
-        let mut found = json!({
+        let found = json!({
             "Id": "a",
             "State": { "Status": "stopped", "Running": false, "ExitCode": 3 },
             "HostConfig": { "Mounts": [{ "Type": "new", "Source": "/a" }], "Isolation": "new" },
             "GraphDriver": 7,
         });
-        sanitize_inspection(&mut found);
-        let found: ContainerInspectResponse = read(found).unwrap();
+        let found: ContainerInspection = read(found).unwrap();
         assert_eq!(found.state.unwrap().exit_code, Some(3));
         assert_eq!(found.host_config.unwrap().mounts.unwrap()[0].source.as_deref(), Some("/a"));
     }

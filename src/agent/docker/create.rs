@@ -153,15 +153,11 @@ pub(super) async fn has_same_paths(
     let mut asked = checked_body(engine, order, allowed).await?.host_config;
     subpaths::apply(engine, order, allowed, &mut asked).await?;
     let Ok(known) = engine.inspect(container).await else { return Ok(false) };
-    let sources = |config: Option<HostConfig>| -> Vec<String> {
-        let mounts = config.and_then(|config| config.mounts).unwrap_or_default();
-        mounts
-            .into_iter()
-            .filter_map(|mount| mount.source)
-            .filter(|source| source.starts_with('/'))
-            .collect()
-    };
-    Ok(sources(asked) == sources(known.host_config))
+    let asked = asked.and_then(|config| config.mounts).unwrap_or_default();
+    let known = known.host_config.and_then(|config| config.mounts).unwrap_or_default();
+    let is_path = |source: &String| source.starts_with('/');
+    let asked = asked.into_iter().filter_map(|mount| mount.source).filter(is_path);
+    Ok(asked.eq(known.into_iter().filter_map(|mount| mount.source).filter(is_path)))
 }
 
 fn has_paths(order: &LaunchSpec) -> bool {

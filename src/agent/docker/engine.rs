@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error as EngineError;
-use bollard::models::{ContainerState, ContainerSummaryStateEnum};
+use bollard::models::ContainerSummaryStateEnum;
 use bollard::query_parameters::{EventsOptionsBuilder, StopContainerOptionsBuilder};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
@@ -18,6 +18,7 @@ use super::client::Client;
 use super::cluster_network::CLUSTER;
 use super::config_files::ConfigFiles;
 use super::credentials::NodeCredentials;
+use super::inspection::ContainerState;
 use super::networks::{self, SharedNetworks};
 use super::options::HostAccess;
 use super::pulled::PulledImages;

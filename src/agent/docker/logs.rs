@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bollard::container::LogOutput;
-use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::{LogsOptionsBuilder, WaitContainerOptionsBuilder};
 use bytes::{Buf as _, Bytes};
 use futures::StreamExt as _;
@@ -18,6 +17,7 @@ use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
 use super::engine::error;
+use super::inspection::ContainerInspection;
 use crate::agent::log_files::{LineFragment, LineJoiner, LogFiles};
 use crate::agent::log_filter::LogFilter;
 use crate::agent::runtime::{LogQuery, OutputLine, RuntimeError};
@@ -48,7 +48,7 @@ pub(super) async fn output(
 }
 
 /// The container's log files, if the agent can read them.
-fn files(container: &ContainerInspectResponse) -> Option<LogFiles> {
+fn files(container: &ContainerInspection) -> Option<LogFiles> {
     let config = container.host_config.as_ref()?.log_config.as_ref()?;
     if config.typ.as_deref() != Some("json-file") {
         return None;

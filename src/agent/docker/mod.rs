@@ -7,6 +7,7 @@
 mod adopt;
 mod anonymous;
 mod images;
+mod inspection;
 mod pulled;
 mod records;
 mod registry;

@@ -108,11 +108,17 @@ fn patterns_match_in_containers() {
     let keys = format!("image: {image}, artifacts: ['?.whl', 'd/**/*.xml']");
     let file = format!(
         "job: boxes\nsteps:\n  root: {{ {keys}, run: '{script}; exit 1' }}\n  \
-         srv: {{ {keys}, run: '{script}', working_dir: /srv }}\n"
+         srv: {{ {keys}, run: '{script}', working_dir: /srv }}\n  \
+         vol: {{ image: {image}, volumes: [{{ type: volume, target: /reports }}], \
+         artifacts: '**/*.xml', \
+         run: 'mkdir out; touch out/a.xml reports/b.xml reports/c.txt' }}\n"
     );
     run(&cluster, &file).code(1);
     let paths = |step| ["a.whl", "d/1.xml", "d/e/2.xml"].map(|path| format!("{step}/{path}"));
-    assert_eq!(listed(&cluster, "boxes.1"), [paths("root"), paths("srv")].concat());
+    let mut found = listed(&cluster, "boxes.1");
+    found[6..].sort();
+    assert_eq!(found[..6], [paths("root"), paths("srv")].concat());
+    assert_eq!(found[6..], ["vol/out/a.xml", "vol/reports/b.xml"]);
 }
 
 #[test]
