@@ -21,7 +21,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::policy::ScanVerdict;
 use crate::model::source::{ItemKey, SourceId, SyncProblem};
 use crate::model::time::Timestamp;
-use crate::planner::sources::changes;
+use crate::planner::sources::{SyncChanges, changes};
 use crate::secrets::check_password_files;
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
@@ -106,6 +106,9 @@ impl CommitTrial {
         let before = self.state.clone();
         let planned =
             changes(&before, &self.id, &self.source, &contents.commit.id, &contents.wanted);
+        if let Some(problem) = self.unread_problem(contents, &planned) {
+            return Ok(SyncPlan { problems: vec![problem], ..self.plan });
+        }
         let mut pending = planned.writes;
         // A diff lists all that `sync --prune` would remove.
         let orphans =
@@ -245,6 +248,30 @@ impl CommitTrial {
             self.plan.warnings.extend(found.map(|warning| format!("job {id}: {warning}")));
         }
         Ok(WriteAction::Put(ItemContent::Job(spec)))
+    }
+
+    /// Refuses a commit that would prune, now or after a confirmation, while some of its files can't
+    /// be read.
+    fn unread_problem(
+        &self,
+        contents: &CommitContents,
+        planned: &SyncChanges,
+    ) -> Option<SyncProblem> {
+        let file = contents.unread.first()?.clone();
+        let wanted: BTreeSet<_> = contents.wanted.iter().map(|write| &write.key).collect();
+        let is_gone = |key: &&ItemKey| {
+            !wanted.contains(key) && self.state.item_content(&self.id, key).is_some()
+        };
+        let pruned = planned.writes.iter().filter(|write| write.action == WriteAction::Prune);
+        let blocked = self.source.items.keys().filter(|_| planned.blocked);
+        let key = pruned.map(|write| &write.key).chain(blocked).find(is_gone)?;
+        let message = format!(
+            "a submodule or a link to nothing, which may define {} {}, so nothing is pruned; repair \
+             or remove it, or list it in .orchignore",
+            key.kind(),
+            key.name()
+        );
+        Some(SyncProblem { file, line: 0, column: 0, message })
     }
 
     /// None if the write changes nothing that a user sees.

@@ -60,6 +60,8 @@ pub(crate) struct SourceFiles {
     pub(crate) rules: Vec<FileItem<RuleFile>>,
     /// Each begins with its file.
     pub(crate) warnings: Vec<String>,
+    /// Broken links and submodules, which may stand for any definitions.
+    pub(crate) unread: BTreeSet<String>,
 }
 
 type ReadResult<T> = Result<T, Vec<FileProblem>>;
@@ -88,7 +90,8 @@ pub(crate) fn read(
     let mut reader = SourceReader { checkout, project, source, root, loader, files };
     let warnings = reader.select(listed)?;
     let outcomes = reader.files.iter().map(|file| reader.outcome(file));
-    combine(outcomes.collect::<ReadResult<Vec<_>>>()?, warnings)
+    let all = combine(outcomes.collect::<ReadResult<Vec<_>>>()?, warnings)?;
+    Ok(SourceFiles { unread: reader.loader.unread.take(), ..all })
 }
 
 struct SourceReader<'a> {
@@ -106,6 +109,11 @@ impl SourceReader<'_> {
     /// Fills `files`; returns warnings.
     fn select(&mut self, listed: Vec<String>) -> ReadResult<Vec<String>> {
         let list = format!("{}.orchignore", self.root);
+        let checkout = self.checkout;
+        let is_unread = |file: &str| !matches!(checkout.read(file), Ok(Some(_)));
+        if listed.contains(&list) && is_unread(&list) {
+            return Err(problem(&list, 0, "not found; check the link that leads to it"));
+        }
         let rules = IgnoreRules::parse(&self.optional_text(&list)?.unwrap_or_default());
         let rules = rules.map_err(|(line, why)| problem(&list, line, why))?;
         let mut warnings = Vec::new();
@@ -116,6 +124,13 @@ impl SourceReader<'_> {
                 || (name.starts_with('.') && name != ".env");
             if is_hidden || rules.ignores(relative) {
                 continue;
+            }
+            if is_unread(&file) {
+                // It may be meant as a directory.
+                if rules.ignores(&format!("{relative}/")) {
+                    continue;
+                }
+                self.loader.unread.borrow_mut().insert(file.clone());
             }
             let end = name.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase());
             if matches!(end.as_deref(), Some("yaml" | "yml" | "json" | "toml"))

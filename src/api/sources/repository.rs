@@ -1,6 +1,6 @@
 //! A source's access to its repository: the newest commit, and the definitions in a commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use orch_git::{AllowedSigners, Checkout, GitError, ObjectId, Remote};
@@ -27,6 +27,8 @@ pub(super) struct CommitContents {
     /// With any, nothing of the commit is applied.
     pub(super) problems: Vec<SyncProblem>,
     pub(super) warnings: Vec<String>,
+    /// Broken links and submodules. With any, nothing is pruned.
+    pub(super) unread: BTreeSet<String>,
 }
 
 impl CommitContents {
@@ -184,6 +186,7 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
                 );
             }
             contents.warnings = files.warnings.into_iter().map(describe).collect();
+            contents.unread = files.unread;
         }
         Err(problems) => {
             for files::FileProblem { file, line, column, message } in problems {

@@ -74,3 +74,46 @@ fn a_network_in_use_changes_only_after_its_services_are_stopped() {
     shop.wait("shop", "synced", &commit);
     contains(&shop.job("db")["spec"], r#""internal":true"#);
 }
+
+#[test]
+fn nothing_is_pruned_while_a_link_or_submodule_is_not_read() {
+    let shop = Fixture::new(Cluster::start(1));
+    let link = |path: &str, to: &str| {
+        std::os::unix::fs::symlink(to, shop.git.directory().join(path)).unwrap();
+    };
+    let jobs = ["base/db", "prod/a", "prod/b", "prod/c", "prod/d"]
+        .map(|path| (format!("{path}.yaml"), service(path.rsplit('/').next().unwrap(), 0, "one")));
+    shop.git.commit("Jobs", &jobs.each_ref().map(|(path, text)| (path.as_str(), text.as_str())));
+    link("prod/base", "../base");
+    // One that is always broken stops no other change.
+    link("prod/local", "/srv/local");
+    let first = shop.git.commit("Links", &[]);
+    shop.put("shop", "--path prod --prune");
+    contains(&shop.wait("shop", "synced", &first), "prod/local: skipped");
+    shop.git.commit("Ignore it", &[("prod/.orchignore", "local/\n")]);
+    shop.push("synced");
+
+    shop.git.git(&["mv", "base", "common"]);
+    shop.git.commit("Rename", &[]);
+    shop.push("failed");
+    shop.orch("source sync shop --prune").code(1).says(&["prod/base", "job db", ".orchignore"]);
+    shop.git.git(&["rm", "prod/base"]);
+    shop.git.git(&["update-index", "--add", "--cacheinfo", &format!("160000,{first},prod/base")]);
+    shop.git.git(&["commit", "-m", "Submodule"]);
+    contains(&shop.push("failed")["message"], "prod/base");
+
+    // Without its variables, the application would be another one.
+    shop.git.git(&["rm", "--cached", "prod/base"]);
+    link("prod/base", "../common");
+    link("prod/.env", "../base/.env");
+    let compose = "services: { app: { image: 'app:${TAG:-latest}', scale: 0 } }";
+    shop.git.commit("Compose", &[("prod/compose.yaml", compose)]);
+    contains(&shop.push("failed")["message"], ".env");
+    assert_eq!(shop.job("db")["version"], 1);
+    assert_ne!(shop.job("db")["state"], "stopped");
+
+    shop.git.git(&["rm", "prod/base", "prod/.env"]);
+    shop.git.commit("Remove the link", &[]);
+    contains(&shop.push("synced")["history"][0]["changes"], "job db");
+    assert_eq!(shop.job("db")["state"], "stopped");
+}

@@ -23,6 +23,8 @@ pub(super) struct CheckoutLoader {
     /// The real paths of the files that were loaded.
     pub(super) loaded: Rc<RefCell<BTreeSet<String>>>,
     pub(super) warnings: Rc<RefCell<Vec<String>>>,
+    /// The broken links and submodules below the source's path that are not ignored.
+    pub(super) unread: Rc<RefCell<BTreeSet<String>>>,
 }
 
 /// The directory with its slash, and the name.
@@ -33,8 +35,8 @@ pub(super) fn split_path(path: &str) -> (&str, &str) {
 impl CheckoutLoader {
     /// At the root of the repository.
     pub(super) fn new(checkout: &Checkout) -> Self {
-        let (directory, spent, loaded, warnings) = Default::default();
-        Self { checkout: checkout.clone(), directory, spent, loaded, warnings }
+        let (directory, spent, loaded, warnings, unread) = Default::default();
+        Self { checkout: checkout.clone(), directory, spent, loaded, warnings, unread }
     }
 
     /// In the directory of a file, whose path begins at the root.
@@ -48,6 +50,18 @@ impl CheckoutLoader {
             return path.strip_prefix(ROOT).unwrap_or(path).to_owned();
         }
         format!("{}{path}", self.directory)
+    }
+
+    /// Whether a missing file is, or is below, one of `unread`: then it is not known to be absent.
+    fn is_unread(&self, path: &str) -> bool {
+        let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
+        let unread = self.unread.borrow();
+        ends.map(|end| split_path(&path[..end])).any(|(directory, name)| {
+            // Without `.` and `..`, or as it was listed below a linked directory.
+            let real = self.checkout.real_path(directory).map(|real| format!("{real}/{name}"));
+            real.is_some_and(|real| unread.contains(real.trim_start_matches('/')))
+                || unread.contains(&format!("{directory}{name}"))
+        })
     }
 
     pub(super) fn spend(&self, bytes: usize) -> Result<(), String> {
@@ -66,7 +80,15 @@ impl FileLoader for CheckoutLoader {
     fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         let path = self.path_of(path);
         let found = self.checkout.read(&path).map_err(|error| error.to_string())?;
-        let Some(bytes) = found else { return Ok(None) };
+        let Some(bytes) = found else {
+            return if self.is_unread(&path) {
+                Err("it is behind a link that leads to nothing; repair the link, or list it in \
+                     .orchignore"
+                    .to_owned())
+            } else {
+                Ok(None)
+            };
+        };
         self.loaded.borrow_mut().extend(self.checkout.real_path(&path));
         if bytes.len() > JOB_FILE_BYTES_MAX {
             return Err(format!("it has more than {JOB_FILE_BYTES_MAX} bytes"));
