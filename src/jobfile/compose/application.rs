@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys::{self, ServiceNotes, check};
+use super::links::{self, Links};
 use super::load::{normalize_path, texts};
 use super::merge::as_map;
 use super::{
@@ -29,7 +30,9 @@ pub(super) struct ComposeModel<'w> {
     /// Whether its networks are cluster networks.
     pub(super) spread: bool,
     pub(super) groups: BTreeMap<String, String>,
-    pub(super) linked: BTreeMap<String, BTreeSet<String>>,
+    pub(super) links: Links,
+    /// Those that are not the normalized key, by key.
+    pub(super) network_names: BTreeMap<String, String>,
     /// The absolute path of the first file's directory.
     pub(super) directory: String,
     home: String,
@@ -56,10 +59,7 @@ impl<'w> ComposeModel<'w> {
     /// The keys of the networks that exist outside the files.
     pub(super) fn external_networks(&self) -> BTreeSet<&'w str> {
         let all = self.tree.get("networks").map(Node::entries).unwrap_or_default();
-        let is_set = |node: &Node| {
-            matches!(node.value, Value::Map(_)) || node.compose_boolean() == Some(true)
-        };
-        let external = all.iter().filter(|one| one.value.get("external").is_some_and(is_set));
+        let external = all.iter().filter(|one| network::is_external(&one.value));
         external.map(|one| one.key.as_str()).collect()
     }
 
@@ -129,6 +129,7 @@ pub(super) fn application(
         Some(machine) => (machine.directory(), machine.variable("HOME").unwrap_or_default()),
         None => Default::default(),
     };
+    let networks = tree.get("networks").map(Node::entries).unwrap_or_default();
     let mut model = ComposeModel {
         tree,
         compose_project,
@@ -136,7 +137,8 @@ pub(super) fn application(
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
         spread: spread::is_set(&fields, &mut notes, report) || choice.spread,
         groups: BTreeMap::new(),
-        linked: network::linked(&active),
+        links: links::read(&active, &mut notes),
+        network_names: network::distinct_names(networks, all, &mut notes),
         directory,
         home,
         secrets: RefCell::default(),
@@ -165,6 +167,7 @@ pub(super) fn application(
         jobs.extend(job::read_item(&item, &project, report));
     }
     report_port_conflicts(&model, &active, &jobs, report);
+    report_overwritten_secrets(&model, report);
     if active.is_empty() && report.is_empty() {
         report.add(tree.at, "services", "no service is active; add one, or --profile");
     }
@@ -179,6 +182,19 @@ pub(super) fn application(
         builds,
         unbuilt: model.unbuilt.into_inner(),
     })
+}
+
+/// Reports a secret that would be stored under the name of an external one.
+fn report_overwritten_secrets(model: &ComposeModel<'_>, report: &mut Diagnostics) {
+    let all = model.tree.get("secrets").map(Node::entries).unwrap_or_default();
+    for Entry { key, at, value } in all.iter().filter(|one| network::is_external(&one.value)) {
+        let name = value.get("external").and_then(network::given_name);
+        let name = name.or(network::given_name(value)).unwrap_or(key);
+        if name.parse().is_ok_and(|name: SecretName| model.secrets.borrow().contains_key(&name)) {
+            let message = format!("would overwrite the external secret {key}; rename it");
+            report.add(*at, &format!("secrets.{name}"), message);
+        }
+    }
 }
 
 /// Reports services on one node that publish the same host port: one of them would wait forever.

@@ -44,7 +44,6 @@ const fn refused(name: &'static str, text: &'static str) -> ComposeKey {
 const CPU: &str = "use cpus";
 const SWAP: &str = "use mem_limit; it allows as much swap again";
 const DAEMON: &str = "set it in the Docker daemon.json of the node";
-const NAMES: &str = "services of one network reach each other by name";
 
 /// Keys of a service.
 pub static SERVICE: LazyLock<Vec<ComposeKey>> = LazyLock::new(|| {
@@ -64,6 +63,7 @@ const SERVICE_WITHOUT_OPTIONS: &[ComposeKey] = &[
     same("networks", "each service answers by its name, its container_name and its aliases"),
     same("network_mode", "bridge, host or none"),
     same("depends_on", "all conditions, and restart"),
+    same("links", "a dependency with restart, and an alias on the service's networks"),
     same("healthcheck", "else the image's; a service that fails it after a pass is restarted"),
     same("restart", "see above"),
     same("labels", "of the job and its containers"),
@@ -92,11 +92,11 @@ const SERVICE_WITHOUT_OPTIONS: &[ComposeKey] = &[
         "containers are named after their job and replica; the name is an alias",
     ),
     none("expose", "containers of one network reach all ports of each other"),
-    none("links", NAMES),
+    none("attach", "orch logs shows the output"),
+    none("develop", "orch run starts what has changed"),
     none("tty", "orch exec -it opens a terminal"),
     none("stdin_open", "orch exec -i sends input"),
     refused("annotations", "use labels"),
-    refused("attach", "remove it; orch logs shows the output"),
     refused("blkio_config", "remove it; disk bandwidth is not limited"),
     refused("cgroup", DAEMON),
     refused("cgroup_parent", DAEMON),
@@ -107,7 +107,6 @@ const SERVICE_WITHOUT_OPTIONS: &[ComposeKey] = &[
     refused("cpu_rt_period", CPU),
     refused("cpu_rt_runtime", CPU),
     refused("credential_spec", "remove it; it is for Windows"),
-    refused("develop", "remove it; orch run starts what has changed"),
     refused("device_cgroup_rules", "list the devices under devices"),
     refused("domainname", "set hostname to the whole name"),
     refused("external_links", "give both the same external network"),

@@ -13,6 +13,7 @@ mod deploy;
 mod environment;
 mod files;
 pub mod keys;
+mod links;
 mod load;
 mod merge;
 mod network;

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::load::texts;
@@ -103,17 +105,38 @@ pub(super) fn groups(
     of
 }
 
-/// Further names that services have for each other: `links: [ db:database ]`.
-pub(super) fn linked(services: &[&Entry]) -> BTreeMap<String, BTreeSet<String>> {
-    let mut names: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for service in services {
-        for link in service.value.get("links").map(texts).unwrap_or_default() {
-            if let Some((service, name)) = link.split_once(':') {
-                names.entry(service.to_owned()).or_default().insert(name.to_owned());
-            }
+/// The names of the networks that would otherwise have the same as another: `a_b` beside `a-b`. The
+/// first in the file keeps it, so that a network that is added takes none that is deployed.
+pub(super) fn distinct_names(
+    declared: &[Entry],
+    services: &[Entry],
+    notes: &mut ServiceNotes,
+) -> BTreeMap<String, String> {
+    let joined = services.iter().flat_map(|service| networks_of(&service.value));
+    let joined: BTreeSet<String> = joined.map(|network| network.key).collect();
+    let mut declared: Vec<&Entry> = declared.iter().filter(|one| one.key != DEFAULT).collect();
+    // The engine knows these by another name than their key.
+    declared.sort_by_key(|one| given_name(&one.value).is_some() || is_external(&one.value));
+    let keys = std::iter::once(DEFAULT).chain(declared.iter().map(|one| one.key.as_str()));
+    let (mut taken, mut names) = (BTreeMap::new(), BTreeMap::new());
+    for key in keys.filter(|key| joined.contains(*key)) {
+        let name = normalize_name(key);
+        let first = *taken.entry(name.clone()).or_insert(key);
+        if first != key {
+            let suffix = format!("-{:08x}", xxh3_64(key.as_bytes()) as u32);
+            let name = name[..name.len().min(NAME_CHARS_MAX - suffix.len())].to_owned() + &suffix;
+            notes.add("", format!("network {key} is named {name}, to differ from {first}"));
+            names.insert(key.to_owned(), name);
         }
     }
     names
+}
+
+/// Whether a network or secret exists outside the files.
+pub(super) fn is_external(declared: &Node) -> bool {
+    declared.get("external").is_some_and(|node| {
+        matches!(node.value, Value::Map(_)) || node.compose_boolean() == Some(true)
+    })
 }
 
 pub(super) fn write(
@@ -141,7 +164,7 @@ pub(super) fn write(
         let message = format!("{count} networks exceed the maximum of {TASK_OPTION_ITEMS_MAX}");
         return report.add(service.at, &format!("services.{name}.networks"), message);
     }
-    let mut also: BTreeSet<String> = whole.linked.get(*name).cloned().unwrap_or_default();
+    let mut also: BTreeSet<String> = whole.links.aliases.get(*name).cloned().unwrap_or_default();
     also.extend(service.get("container_name").map(texts).unwrap_or_default());
     if whole.name_of(name) != *name {
         also.insert((*name).to_owned());
@@ -199,7 +222,8 @@ pub(super) fn write(
             let aliases = aliases.into_iter().map(|alias| Node::text(at, alias)).collect();
             network.put("aliases", Node::new(at, Value::List(aliases)));
         }
-        networks.put(&normalize_name(&key), network.node());
+        let renamed = whole.network_names.get(&key).cloned();
+        networks.put(&renamed.unwrap_or_else(|| normalize_name(&key)), network.node());
     }
     if !networks.is_empty() {
         job.put("networks", networks.node());

@@ -164,10 +164,24 @@ fn labels(service: &ComposeService<'_>, job: &mut MapBuilder) {
 }
 
 fn depends_on(service: &ComposeService<'_>, job: &mut MapBuilder, report: &mut Diagnostics) {
-    let ComposeService { model, fields, .. } = service;
-    let Some(item) = fields.get("depends_on") else { return };
+    let ComposeService { model, name, fields } = service;
+    let mut needed = MapBuilder::at(job.position());
+    if let Some((links, targets)) = fields.get("links").zip(model.links.needs.get(*name)) {
+        for target in targets {
+            let mut how = MapBuilder::at(links.at());
+            how.text("condition", links.at(), "service_started");
+            how.put("restart", Node::new(links.at(), Value::Bool(true)));
+            needed.put(&model.name_of(target), how.node());
+        }
+    }
+    let Some(item) = fields.get("depends_on") else {
+        if !needed.is_empty() {
+            job.put("depends_on", needed.node());
+        }
+        return;
+    };
     let list = as_map(item.node.clone());
-    let mut needed = MapBuilder::at(item.at());
+    needed.at = item.at();
     for entry in list.entries() {
         let optional = entry.value.get("required").is_some_and(|required| !is_true(required));
         if !model.is_active(&entry.key) {

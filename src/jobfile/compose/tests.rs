@@ -2,6 +2,7 @@
 
 mod defaults;
 mod expansion;
+mod names;
 mod selection;
 mod spellings;
 mod spread;

@@ -1,0 +1,62 @@
+//! `links`: further names of services, and their order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::keys::ServiceNotes;
+use super::load::texts;
+use super::merge::as_map;
+use crate::tree::Entry;
+
+/// By service.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    /// The names that others have for it: `links: [ db:database ]`.
+    pub(super) aliases: BTreeMap<String, BTreeSet<String>>,
+    /// The services that it depends on only by a link.
+    pub(super) needs: BTreeMap<String, Vec<String>>,
+}
+
+/// A link that Compose would refuse gives no order, since earlier releases accept its file.
+pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
+    let declared = |service: &Entry| {
+        let needed = service.value.get("depends_on").map(|node| as_map(node.clone()));
+        needed.iter().flat_map(|all| all.entries()).map(|entry| entry.key.clone()).collect()
+    };
+    let mut order: BTreeMap<&str, BTreeSet<String>> =
+        services.iter().map(|service| (service.key.as_str(), declared(service))).collect();
+    let mut links = Links::default();
+    for service in services {
+        let name = service.key.as_str();
+        let mut seen = BTreeSet::new();
+        for link in service.value.get("links").map(texts).unwrap_or_default() {
+            let (target, alias) = link.split_once(':').unwrap_or((&link, ""));
+            if !alias.is_empty() {
+                links.aliases.entry(target.to_owned()).or_default().insert(alias.to_owned());
+            }
+            if !seen.insert(target.to_owned()) || order[name].contains(target) {
+                continue;
+            }
+            let why = if !order.contains_key(target) {
+                "it is not an active service"
+            } else if depends_on(&order, target, name) {
+                "that would be a cycle"
+            } else {
+                order.entry(name).or_default().insert(target.to_owned());
+                links.needs.entry(name.to_owned()).or_default().push(target.to_owned());
+                continue;
+            };
+            notes.add(name, format!("the link to {target} gives no order: {why}"));
+        }
+    }
+    links
+}
+
+/// Whether `from` is `to`, or depends on it through any others.
+fn depends_on(order: &BTreeMap<&str, BTreeSet<String>>, from: &str, to: &str) -> bool {
+    let (mut pending, mut seen) = (vec![from], BTreeSet::from([from]));
+    while let Some(service) = pending.pop() {
+        let needed = order.get(service).into_iter().flatten().map(String::as_str);
+        pending.extend(needed.filter(|needed| seen.insert(needed)));
+    }
+    seen.contains(to)
+}
