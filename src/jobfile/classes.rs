@@ -140,6 +140,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
                 rate_limit max_body compress access_log acme", Harmless),
     ("expose.headers", "request response", Harmless),
     ("expose.auth", "basic headers", Harmless),
+    ("expose.auth", "forward", Bounded("jobs of the project, and those shared with it")),
     ("expose.auth", "forward", Needs(HostNetwork, "at a loopback address")),
     ("expose.auth.basic", "users realm", Harmless),
     ("expose.auth.basic", "secret", SECRETS),

@@ -1,5 +1,5 @@
-//! Cluster-wide names that one project owns: host names, paths of any host, and the volumes and
-//! networks of the engines.
+//! Cluster-wide names that one project owns: host names, paths of any host, the volumes and
+//! networks of the engines, and jobs that other projects call.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{UnknownValueError, words};
 use super::expose::{HostPattern, PathPrefix};
 use super::job::{JobSpec, SharedNetwork, VolumeSource};
-use super::name::{NetworkName, ProjectName};
+use super::name::{JobId, NetworkName, ProjectName};
 use super::validate::is_volume_name;
 
 /// The prefix of networks that are named after their project.
@@ -29,6 +29,8 @@ words! {
         Volume = "volume",
         /// A network of the engine.
         Network = "network",
+        /// A job that `auth.forward` calls: `PROJECT/JOB`.
+        Job = "job",
     }
 }
 
@@ -62,6 +64,9 @@ impl ClusterName {
         let text = match kind {
             NameKind::Host => text.parse::<HostPattern>().map_err(|why| why.to_string())?.into(),
             NameKind::Path => text.parse::<PathPrefix>().map_err(|why| why.to_string())?.into(),
+            NameKind::Job => {
+                return text.parse().map(|id| Self::job(&id)).map_err(|why| why.to_string());
+            }
             _ if !is_volume_name(text) => {
                 return Err(format!(
                     "{text:?} is not a valid name of a {kind}; use letters, digits, _, . and -"
@@ -92,8 +97,16 @@ impl ClusterName {
         Self::new(NameKind::Network, format!("{NETWORK_PREFIX}{project}_{key}"))
     }
 
-    /// The project after which a network is named: no other can own it.
+    /// The name of a job.
+    pub fn job(id: &JobId) -> Self {
+        Self::new(NameKind::Job, format!("{}/{}", id.project, id.name))
+    }
+
+    /// The project of a job, or after which a network is named: no other can own it.
     pub fn named_after(&self) -> Option<ProjectName> {
+        if self.kind == NameKind::Job {
+            return self.text.split_once('/')?.0.parse().ok();
+        }
         let rest =
             self.text.strip_prefix(NETWORK_PREFIX).filter(|_| self.kind == NameKind::Network);
         rest?.split_once('_')?.0.parse().ok()
@@ -139,7 +152,8 @@ impl ClusterName {
     /// The flag of `orch project share` with this name.
     pub fn flag(&self) -> String {
         let quote = if self.text.contains('*') { "'" } else { "" };
-        format!("--{} {quote}{}{quote}", self.kind, self.text)
+        let job = self.text.split_once('/').filter(|_| self.kind == NameKind::Job);
+        format!("--{} {quote}{}{quote}", self.kind, job.map_or(&*self.text, |(_, name)| name))
     }
 }
 
@@ -239,4 +253,10 @@ pub fn names(spec: &JobSpec, isolated: bool) -> BTreeMap<ClusterName, bool> {
         }
     }
     names
+}
+
+/// The jobs of other projects that a job's routes call for `auth.forward`.
+pub fn auth_jobs(spec: &JobSpec) -> impl Iterator<Item = ClusterName> {
+    let all = spec.expose.values().filter_map(|exposed| exposed.rules.auth_job());
+    all.filter(|id| id.project != spec.project).map(|id| ClusterName::job(&id))
 }

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{UnknownValueError, words};
 use super::address::AddressRange;
+use super::agent::DOMAIN;
 use super::expose::HostPattern;
+use super::name::JobId;
 use super::secret::SecretName;
 use super::time::Millis;
 use crate::limits::EXPOSED_NUMBER_MAX;
@@ -94,6 +96,15 @@ impl RouteRules {
     /// refused when it is called.
     pub fn calls_loopback(&self) -> bool {
         matches!(&self.auth, Some(RouteAuth::Forward { url, .. }) if super::url::names_loopback(url))
+    }
+
+    /// The job that the URL of `auth.forward` names, or one of whose replicas it names.
+    pub fn auth_job(&self) -> Option<JobId> {
+        let Some(RouteAuth::Forward { url, .. }) = &self.auth else { return None };
+        let host = url.parse::<http::Uri>().ok()?.host()?.to_ascii_lowercase();
+        let mut labels = host.trim_end_matches('.').rsplit('.');
+        labels.next().filter(|domain| *domain == DOMAIN)?;
+        Some(JobId { project: labels.next()?.parse().ok()?, name: labels.next()?.parse().ok()? })
     }
 
     /// The keys of the job file that are in use.

@@ -16,6 +16,7 @@ use super::{Command, Rejected, Reply, State};
 use crate::match_command;
 use crate::model::job::JobSpec;
 use crate::model::marathon::LABEL_ID;
+use crate::model::ownership::NameKind;
 use crate::model::reason::{Reason, legacy};
 
 /// The format of release 0.1.0.
@@ -40,9 +41,12 @@ pub const SECOND: u32 = 2;
 /// that are shared or waited for; `fetch`, `scratch`, shared networks of tasks, volumes of processes;
 /// reasons as values; exits of tasks, and incidents; shares and models of GPUs, `avoid` and `gang`.
 pub const THIRD: u32 = 3;
-/// The newest format that this release supports. [`THIRD`] is released, so the next change of
-/// `apply` or of a command is format 4.
-pub const FORMAT: u32 = THIRD;
+/// The format of release 0.4.0.
+///
+/// Jobs that are shared for `auth.forward`.
+pub const FOURTH: u32 = 4;
+/// The newest format that this release supports.
+pub const FORMAT: u32 = FOURTH;
 
 /// The release of a server that reports this version and format: 0.2.0 may report 0.1.0.
 pub fn release(version: String, format: u32) -> String {
@@ -99,6 +103,11 @@ impl Command {
     /// job types that were added later count too.
     pub fn format(&self) -> u32 {
         match_command!(self, |change| change.format(), {
+            Self::ChangeProject { change: ProjectChange::Name { name, .. }, .. }
+                if name.kind == NameKind::Job =>
+            {
+                FOURTH
+            }
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
             Self::RecordBackup => THIRD,
@@ -180,13 +189,15 @@ impl Command {
 
 impl ApplyContext<'_> {
     pub(super) fn raise_format(&mut self, format: u32) -> Result<Reply, Rejected> {
-        let reaches_third = self.state.format() < THIRD && format >= THIRD;
+        let before = self.state.format();
+        let reaches_third = before < THIRD && format >= THIRD;
         let has_projects = self.state.format() >= SECOND && format >= THIRD;
         self.state.format = self.state.format().max(format);
         if !has_projects {
             self.state.ensure_projects();
         }
         self.begin_separation();
+        self.keep_all_auth_jobs(before);
         if reaches_third {
             self.revoke_tokens_of_other_servers();
         }

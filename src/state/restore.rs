@@ -162,6 +162,7 @@ impl ApplyContext<'_> {
             restored.restore_zk_over(now)?;
         }
         let other = restored.cluster_id != now.cluster_id;
+        let saved_format = restored.format();
         for table in restored.tables_mut() {
             table.merge_current(now, other);
         }
@@ -198,6 +199,7 @@ impl ApplyContext<'_> {
         restored.renew_orders(self.stamp.index);
         *self.state = restored;
         self.begin_separation();
+        self.keep_all_auth_jobs(saved_format);
         self.sync_receivers();
         self.emit(Event::Restored);
         Ok(Reply::Done)

@@ -100,7 +100,7 @@ pub struct ProjectStatus {
 /// A host name, path, volume or network with its owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
-    /// `host`, `path`, `volume` or `network`.
+    /// `host`, `path`, `volume`, `network` or `job`.
     pub kind: String,
     /// The name.
     pub name: String,
@@ -116,7 +116,7 @@ pub struct NameRow {
 pub struct NameRequest {
     /// `claim`, `release`, `share` or `unshare`.
     pub action: String,
-    /// `host`, `path`, `volume` or `network`.
+    /// `host`, `path`, `volume`, `network` or `job`.
     pub kind: String,
     /// The name.
     pub name: String,

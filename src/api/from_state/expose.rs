@@ -1,10 +1,8 @@
 //! Exposed ports, and warnings about rules that are valid but may not do what was meant.
 
-use crate::model::agent::DOMAIN;
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::JobSpec;
-use crate::model::name::{JobId, PortName};
-use crate::model::route_rules::RouteAuth;
+use crate::model::name::PortName;
 use crate::state::State;
 use crate::view::job::ExposedPort;
 
@@ -44,7 +42,8 @@ fn problems(state: &State, spec: &JobSpec, exposed: &ExposeSpec) -> Vec<String> 
     if rules.auth.is_some() && exposed.redirect_to_https && exposed.port.is_some() {
         found.push("its own port has no TLS and does not redirect; remove port".to_owned());
     }
-    if let Some(job) = auth_job(spec, exposed).filter(|job| *job != spec.id())
+    if let Some(job) =
+        rules.auth_job().filter(|job| job.project == spec.project && job.name != spec.name)
         && !state.job(&job).is_some_and(|job| job.active())
     {
         found.push(format!("requests get 503 until job {job} of auth.forward runs"));
@@ -65,12 +64,4 @@ fn problems(state: &State, spec: &JobSpec, exposed: &ExposeSpec) -> Vec<String> 
         }),
     );
     found
-}
-
-/// The job of the same project that `auth.forward` names.
-fn auth_job(spec: &JobSpec, exposed: &ExposeSpec) -> Option<JobId> {
-    let Some(RouteAuth::Forward { url, .. }) = &exposed.rules.auth else { return None };
-    let host = url.strip_prefix("http://")?.split([':', '/']).next()?;
-    let name = host.strip_suffix(&format!(".{}.{DOMAIN}", spec.project))?.parse().ok()?;
-    Some(JobId { project: spec.project.clone(), name })
 }

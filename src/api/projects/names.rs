@@ -1,4 +1,4 @@
-//! The host names, paths, volumes and networks of a project, and the exceptions that jobs keep.
+//! The host names, paths, volumes, networks and shared jobs of a project, and the exceptions that jobs keep.
 
 use axum::Json;
 use axum::extract::State;
@@ -44,7 +44,7 @@ fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
     }
 }
 
-/// Claims, releases or shares a host name, path, volume or network of a project.
+/// Claims, releases or shares a host name, path, volume, network or job of a project.
 #[utoipa::path(
     post, path = "/v1/projects/{name}/names", tag = "projects", request_body = NameRequest,
     params(("name" = String, Path, description = "The project that owns the name"), WriteHeaders),
@@ -58,7 +58,9 @@ pub(crate) async fn change_name(
     JsonBody(ask): JsonBody<NameRequest>,
 ) -> Result<Json<NameRow>, Problem> {
     let (action, kind) = (action(&ask)?, parse_field("kind", &ask.kind)?);
-    let given = ClusterName::parse(kind, &ask.name);
+    let is_relative = kind == NameKind::Job && !ask.name.contains('/');
+    let text = if is_relative { format!("{project}/{}", ask.name) } else { ask.name };
+    let given = ClusterName::parse(kind, &text);
     let given = given.map_err(|why| Problem::invalid(format!("name: {why}")))?;
     // A network can be named by its key in the project's job files.
     let known = context.newest().await?.state;

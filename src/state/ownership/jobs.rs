@@ -8,14 +8,14 @@ use crate::limits::{CHECK_WORK_MS, PROJECT_NAMES_MAX};
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::marathon::LABEL_ID;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::ownership::{ClusterName, NameClaim, NameKind, names};
+use crate::model::ownership::{ClusterName, NameClaim, NameKind, auth_jobs, names};
 use crate::model::privileges::{
     Privilege, ProjectBounds, UNLIMITED, host_privileges, shared_privileges,
 };
 use crate::model::quota::{Measure, Quota};
 use crate::model::work::{self, WorkMeter};
 use crate::state::apply::ApplyContext;
-use crate::state::format::THIRD;
+use crate::state::format::{FOURTH, THIRD};
 use crate::state::projects::SpecOrigin;
 use crate::state::{Job, Rejected, RejectedCode, State, cost};
 
@@ -119,6 +119,9 @@ impl State {
         let isolated = self.projects.get(&spec.project).is_some_and(|one| one.settings.isolate);
         let mut names = names(spec, isolated);
         names.retain(|name, _| !name.is_reserved_by_engine());
+        if self.format() >= FOURTH {
+            names.extend(auth_jobs(spec).map(|name| (name, false)));
+        }
         names
     }
 
@@ -285,6 +288,33 @@ impl ApplyContext<'_> {
                 let job = Job { exceptions: Some(Arc::new(kept)), ..(**job).clone() };
                 self.state.put_job(id.clone(), Arc::new(job));
             }
+        }
+    }
+
+    /// Calls [`Self::keep_auth_jobs`] for all jobs.
+    pub(crate) fn keep_all_auth_jobs(&mut self, accepted_in: u32) {
+        if accepted_in < FOURTH && self.state.format() >= FOURTH {
+            for (id, job) in &self.state.jobs.clone() {
+                self.work.add(cost::SCAN);
+                self.keep_auth_jobs(id, job, accepted_in);
+            }
+        }
+    }
+
+    /// Makes exceptions of the other projects' jobs that `accepted` calls for `auth.forward`, if it
+    /// was accepted in a format that needed no share for that.
+    pub(crate) fn keep_auth_jobs(&mut self, id: &JobId, accepted: &Job, accepted_in: u32) {
+        let applies = accepted_in < FOURTH && self.state.format() >= FOURTH;
+        let Some(job) = self.state.jobs.get(id).filter(|_| applies && self.state.ownership.active)
+        else {
+            return;
+        };
+        let names: Vec<_> = accepted.specs_in_use().flat_map(|spec| auth_jobs(spec)).collect();
+        if !names.is_empty() {
+            self.work.add(cost::JOB);
+            let mut job = (**job).clone();
+            Arc::make_mut(job.exceptions.get_or_insert_default()).names.extend(names);
+            self.state.put_job(id.clone(), Arc::new(job));
         }
     }
 

@@ -5,6 +5,7 @@
 //! they have. Start at `jobs` for what happens to a job, at `change` for what administrators do.
 //!
 //! A host name, path, volume or network has one owner, and agents check its label in the engine.
+//! From format 4 on, so has a job that another project's `auth.forward` calls.
 //! Exceptions are stored with the job (`Job.exceptions`), once, when projects are separated: a
 //! comparison with the previous version instead would also carry over what an administrator adds
 //! later.

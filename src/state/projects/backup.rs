@@ -55,6 +55,7 @@ impl ApplyContext<'_> {
         name: &ProjectName,
         saved: &State,
     ) -> Result<(), Rejected> {
+        let saved_format = saved.format();
         let mut saved = State { format: self.state.format, ..saved.clone() };
         if saved.only_project.is_none() {
             saved.ensure_projects();
@@ -66,7 +67,7 @@ impl ApplyContext<'_> {
             let message = format!("the snapshot has no project {name}");
             return Err(Rejected::new(RejectedCode::NotFound, message));
         };
-        self.atomically(|change| change.replace(project, part))
+        self.atomically(|change| change.replace(project, part, saved_format))
     }
 
     /// Also lets triggers subscribe again that are newer than the snapshot.
@@ -83,7 +84,12 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    fn replace(&mut self, saved: &Project, part: &State) -> Result<(), Rejected> {
+    fn replace(
+        &mut self,
+        saved: &Project,
+        part: &State,
+        saved_format: u32,
+    ) -> Result<(), Rejected> {
         let (name, at) = (&saved.name, self.stamp.at);
         let known = self.state.projects.get(name).cloned();
         if known.as_ref().is_some_and(|known| known.state == ProjectState::Deleting) {
@@ -130,6 +136,7 @@ impl ApplyContext<'_> {
                 let deployments = deployments.unwrap_or_default();
                 self.state.put_job(id.clone(), Arc::new(Job { deployments, ..stopped }));
             }
+            self.keep_auth_jobs(id, job, saved_format);
             if job.active() {
                 let spec = self.accept(job.spec(), SpecOrigin::Stored)?;
                 self.store_job(&spec, job.current().marathon.clone())?;

@@ -148,3 +148,27 @@ fn roles_in_several_projects_show_those_and_no_others() {
     }
     cluster.orch(&["token", "create", "both"]).says(&["token without permissions"]);
 }
+
+#[test]
+fn forward_authentication_by_another_project_s_job_needs_it_to_be_shared() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    crate::marathon::server(&mut cluster, "s1", &[]);
+    let orch = |line: &str| crate::notifications::orch(&cluster, line);
+    for project in PROJECTS {
+        orch(&format!("project create {project}")).ok();
+    }
+    let file = cluster.job_file(
+        "job: web\nproject: blog\nreplicas: 0\nimage: a:1\nports: { http: 80 }\n\
+         expose: { http: { host: blog.test, auth: { forward: 'http://sso.bank.orch/verify' } } }",
+    );
+    let share = "project share bank --job sso --with blog";
+    assert_ne!(orch(&format!("run {file} --detach")).says(&[share]).code, 0);
+    orch("project share bank --job bank/sso --with shop").ok();
+    assert_ne!(orch("project share bank --job shop/sso --with blog").code, 0);
+    assert_ne!(orch(&format!("plan {file}")).says(&[share]).code, 0);
+    orch(share).ok().says(&["job bank/sso belongs to project bank, shared with blog, shop"]);
+    orch(&format!("run {file} --detach")).ok();
+    orch("project status blog").ok().says(&["bank/sso"]);
+    assert_ne!(orch("project unshare bank --job sso --with blog").says(&["blog/web"]).code, 0);
+}

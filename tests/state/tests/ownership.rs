@@ -10,7 +10,7 @@ use crate::model::privileges::{Privilege, UNLIMITED};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::state::access::AccessChange;
-use crate::state::format::{SECOND, THIRD};
+use crate::state::format::{FOURTH, SECOND, THIRD};
 use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;
 
@@ -406,5 +406,70 @@ fn a_step_sets_nothing_that_needs_a_permission() {
     for variable in ["NVIDIA_VISIBLE_DEVICES: all", "'NVIDIA_VISIBLE_DEVICES=all,': ''"] {
         let why = failure("", &format!("environment: {{ {variable} }}"));
         assert!(why.contains("asks for GPUs by NVIDIA_VISIBLE_DEVICES"), "{why}");
+    }
+}
+
+fn forward_to(url: &str) -> String {
+    expose(&format!("host: blog.example, auth: {{ forward: '{url}' }}"))
+}
+
+#[test]
+fn auth_forward_calls_another_project_s_job_only_if_it_is_shared() {
+    let mut state = cluster(FOURTH, true);
+    let urls = [
+        "http://sso.bank.orch/verify",
+        "http://ann@SSO.Bank.orch:8080",
+        "https://sso.bank.orch./",
+        "http://0.sso.bank.orch/",
+    ];
+    let remedy = "orch project share bank --job sso --with blog";
+    for url in urls {
+        refused(&mut state, submit("blog/web", &forward_to(url)), remedy);
+        ok(&mut state.clone(), submit("bank/web", &forward_to(url)));
+        ok(&mut cluster(FOURTH, false), submit("blog/web", &forward_to(url)));
+    }
+    let share = |owner| name(owner, NameKind::Job, "bank/sso", NameAction::Share(with("blog")));
+    assert_eq!(share("bank").format(), FOURTH);
+    refused(&mut state, share("shop"), "belongs to project bank");
+    ok(&mut state, share("bank"));
+    ok(&mut state, submit("blog/web", &forward_to(urls[0])));
+    refused(&mut state, submit("blog/web", &forward_to("http://ledger.bank.orch")), "bank/ledger");
+
+    let unshare = || name("bank", NameKind::Job, "bank/sso", NameAction::Unshare(with("blog")));
+    refused(&mut state, unshare(), "job blog/web uses job bank/sso");
+    let saved = state.of_project(&"blog".parse().unwrap()).unwrap();
+    ok(&mut state, stop("blog/web"));
+    ok(&mut state, unshare());
+    let command = restore(&mut state, &saved);
+    refused(&mut state, command, remedy);
+}
+
+#[test]
+fn a_route_keeps_the_job_that_it_called_before_format_4() {
+    let had = forward_to("http://sso.bank.orch/verify");
+    let before = |format, secure| {
+        let mut state = cluster(format, secure);
+        ok(&mut state, submit("blog/web", &had));
+        state
+    };
+    let (mut upgraded, mut secured) = (before(THIRD, true), before(FOURTH, false));
+    assert!(upgraded.exceptions(&id("blog/web")).is_none());
+    ok(&mut upgraded, Command::RaiseFormat { format: FOURTH });
+    ok(&mut secured, found());
+    let saved = before(THIRD, true);
+    let restored = [saved.of_project(&"blog".parse().unwrap()).unwrap(), saved].map(|saved| {
+        let mut state = cluster(FOURTH, true);
+        let command = restore(&mut state, &saved);
+        ok(&mut state, command);
+        state
+    });
+    for state in [upgraded, secured].into_iter().chain(restored) {
+        let mut state = snapshot::read(&mut &*bytes_of(&state)).unwrap();
+        let kept = &state.exceptions(&id("blog/web")).unwrap().names;
+        assert_eq!(kept.iter().map(ToString::to_string).collect::<Vec<_>>(), ["job bank/sso"]);
+        ok(&mut state, submit("blog/web", &format!("{had}, command: new")));
+        let other = forward_to("http://ledger.bank.orch/");
+        refused(&mut state, submit("blog/web", &other), "belongs to project bank");
+        refused(&mut state, submit("blog/new", &had), "belongs to project bank");
     }
 }

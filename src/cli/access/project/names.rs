@@ -39,6 +39,9 @@ struct NameFlags {
     /// A network, by its key in the project's job files or its name in the engine
     #[arg(long)]
     network: Option<String>,
+    /// A job, which the auth.forward of other projects may then call
+    #[arg(long)]
+    job: Option<String>,
 }
 
 /// The projects with which a name is shared.
@@ -59,7 +62,7 @@ pub(super) async fn change(
     with: Option<ShareWithFlags>,
     context: &Context,
 ) -> Result<(), Failure> {
-    let flags = [name.host, name.path, name.volume, name.network];
+    let flags = [name.host, name.path, name.volume, name.network, name.job];
     let mut given = NameKind::ALL.iter().zip(flags).filter_map(|(kind, name)| Some((kind, name?)));
     let (kind, name) = given.next().ok_or_else(|| Failure::usage("no name is given"))?;
     let is_in_engine = kind.is_in_engine();
@@ -74,6 +77,7 @@ pub(super) async fn change(
                 "released {kind} {name}; another project gets the one that exists with: orch project \
                  claim NAME --{kind} {name}"
             ),
+            ("", _) if kind == NameKind::Job.as_str() => format!("released {kind} {name}"),
             ("", _) => format!("released {kind} {name}; the next project that uses it owns it"),
             (_, "") => format!("{kind} {name} belongs to project {owner}"),
             (_, with) => format!("{kind} {name} belongs to project {owner}, shared with {with}"),

@@ -50,7 +50,11 @@ impl HttpRules {
             }
             RouteAuth::Forward { url, headers } => {
                 let headers = headers.iter().filter_map(|name| name.parse().ok()).collect();
-                Authenticator::Forward(ForwardAuth { url: url.clone(), headers })
+                Authenticator::Forward(ForwardAuth {
+                    url: url.clone(),
+                    job: rules.auth_job(),
+                    headers,
+                })
             }
         });
         Self {

@@ -10,6 +10,7 @@ use http::{HeaderName, HeaderValue, Response, request};
 
 use crate::env::egress::{EgressError, EgressRequest, Url};
 use crate::model::agent::DOMAIN;
+use crate::model::name::JobId;
 use crate::proxy::bodies::ResponseBody;
 use crate::proxy::error::ForwardError;
 use crate::proxy::forward::Forwarding;
@@ -23,6 +24,8 @@ const BODY_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct ForwardAuth {
     pub(super) url: String,
+    /// The job in the URL, as admission has read it.
+    pub(super) job: Option<JobId>,
     /// Copied from its response to the request.
     pub(super) headers: Vec<HeaderName>,
 }
@@ -99,12 +102,14 @@ impl ForwardAuth {
     fn target(&self, of: &Forwarding<'_>) -> Result<(Url, bool), ForwardError> {
         let mut url = Url::parse(&self.url).map_err(unavailable)?;
         let labels: Vec<_> = url.host_str().unwrap_or_default().split('.').collect();
-        let ("http", [job, project, DOMAIN]) = (url.scheme(), &labels[..]) else {
+        let ("http", [_, _, DOMAIN], Some(JobId { project, name: job })) =
+            (url.scheme(), &labels[..], &self.job)
+        else {
             return Ok((url, of.backend.exposed.rules.calls_loopback()));
         };
         let (known, random) =
             (of.client.shared.services.read(), of.client.shared.rules.clock.random());
-        let address = known.service(project, job).and_then(|service| {
+        let address = known.service(project.as_str(), job.as_str()).and_then(|service| {
             let replica =
                 service.replicas.get((random as usize).checked_rem(service.replicas.len())?)?;
             let (_, port, host) = replica
