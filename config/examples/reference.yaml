@@ -75,6 +75,7 @@ environment:                   # or a list of KEY=VALUE; variables such as ${A} 
 user: "0"                      # name, uid or uid:gid [the image's; for a process, the agent's]
 group_add: [mail]              # further groups of the user
 working_dir: /
+default_working_dir: /tmp
 stop_signal: SIGQUIT           # [the image's, or SIGTERM]
 stop_grace_period: 10s         # time from the stop signal to SIGKILL [10s]
 read_only: false               # true mounts the root file system read-only [false]

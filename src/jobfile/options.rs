@@ -69,6 +69,24 @@ pub(super) struct InCompose {
 /// The options that are written before the files and secrets of a task, in this order.
 pub(super) const BEFORE_FILES: &[TaskOption] = &[
     TaskOption {
+        key: key(
+            "default_working_dir",
+            "the working directory if the image names none [default: /]",
+        ),
+        listed_after: "working_dir",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: None,
+        read: |options, item, report| {
+            let path = item.text(report, "a path");
+            if let Some(problem) = path.as_deref().and_then(path_problem) {
+                item.invalid(report, problem);
+            }
+            options.default_working_dir = path;
+        },
+        write: |options| json!(options.default_working_dir),
+    },
+    TaskOption {
         key: key("hostname", "the container's host name [default: its ID]"),
         listed_after: "networks",
         containers_only: true,

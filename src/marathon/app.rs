@@ -48,11 +48,8 @@ pub(super) fn draft(
     let args = fields.texts("args", notes);
     container::command(cmd, args, &container, &mut task, notes);
     let fetched = container::fetch(fields.objects("fetch", notes), &mut task, notes);
-    if container.mesos && !process && task.contains_key("fetch") {
-        let why =
-            "the task starts in its sandbox; Mesos did that unless the image names a directory";
-        notes.adapted("container.type", "MESOS", why, "if the image does, change to it in cmd");
-        task.entry("working_dir").or_insert(json!(volumes::SANDBOX));
+    if container.mesos && !process {
+        task.insert("default_working_dir".into(), json!(volumes::SANDBOX));
     }
     user(&mut fields, &container, &mut task, notes);
 
@@ -91,7 +88,7 @@ pub(super) fn draft(
     task.insert("resources".into(), amounts.entry(str::to_owned, notes));
     task.extend(amounts.limits());
 
-    let sandbox = container::mentions_sandbox(&task);
+    let sandbox = container.mesos || container::mentions_sandbox(&task);
     let volumes = volumes::of_app(mounts, name, &secrets, process, sandbox, notes);
     add_files(volumes.secrets, &mut task);
     draft.roots = [fetched, volumes.roots].concat();

@@ -253,8 +253,8 @@ fn task(
     task.extend(amounts.limits());
     mounts(&mut fields, common, image.is_none(), &mut task, draft, notes);
     draft.roots.extend(container::fetch(fields.objects("artifacts", notes), &mut task, notes));
-    if image.is_some() && task.contains_key("fetch") {
-        task.insert("working_dir".into(), json!(SANDBOX));
+    if image.is_some() {
+        task.insert("default_working_dir".into(), json!(SANDBOX));
     }
     set_sandbox_variable(&mut task, image.is_none());
     let mut grace = 0.0;

@@ -83,7 +83,10 @@ fn keys(task: &Message<'_>, framework: &Framework) -> Result<TaskKeys, String> {
     }
     let containerizer = container::read(&task.message("container")?, &ports, &mut keys)?;
     read_command(&command, containerizer, &mut keys)?;
-    read_uris(&command, containerizer, &mut keys)?;
+    read_uris(&command, &mut keys)?;
+    if containerizer == Containerizer::Mesos {
+        keys.insert("default_working_dir".into(), MESOS_SANDBOX.into());
+    }
     let user = match containerizer {
         // Mesos did not pass it to Docker: it names a user of the host.
         Containerizer::Docker => String::new(),
@@ -163,11 +166,7 @@ fn read_command(
     Ok(())
 }
 
-fn read_uris(
-    command: &Message<'_>,
-    containerizer: Containerizer,
-    keys: &mut TaskKeys,
-) -> Result<(), String> {
+fn read_uris(command: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
     let mut entries = Vec::new();
     command.each("uris", |uri| {
         let file = Fetch {
@@ -186,9 +185,6 @@ fn read_uris(
     })?;
     if !entries.is_empty() {
         keys.insert("fetch".into(), entries.into());
-        if containerizer == Containerizer::Mesos {
-            keys.insert("working_dir".into(), MESOS_SANDBOX.into());
-        }
     }
     Ok(())
 }

@@ -93,6 +93,15 @@ impl TaskSpec {
         self.is_from_marathon() || self.is_from_framework()
     }
 
+    /// Converts it to what release 0.3.0 made of a task of Mesos' own container runtime: that starts
+    /// in the sandbox only if files are fetched, and then whatever its image says.
+    pub fn translate_for_format_3(&mut self) {
+        let dir = self.options.default_working_dir.take_if(|dir| dir == MESOS_SANDBOX);
+        if self.working_dir.is_none() && !self.options.fetch.is_empty() {
+            self.working_dir = dir;
+        }
+    }
+
     /// Whether it is a process with volumes, which release 0.2.0 can't start.
     pub fn is_process_with_volumes(&self) -> bool {
         self.runtime == TaskRuntime::Process && !self.volumes.is_empty()

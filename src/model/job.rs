@@ -246,6 +246,11 @@ impl JobSpec {
             || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())
     }
 
+    /// Whether a server of release 0.3.0 would drop a part of it.
+    pub fn needs_format_4(&self) -> bool {
+        self.all_tasks().any(|task| task.options.default_working_dir.is_some())
+    }
+
     /// The webhook that is notified of a failed run.
     pub fn on_failure(&self) -> Option<&WebhookTarget> {
         self.workflow.as_ref()?.on_failure.as_ref()

@@ -75,6 +75,15 @@ pub struct Declaration {
     pub plan: Option<u64>,
 }
 
+impl Declaration {
+    /// Whether Mesos would run it with its own container runtime, and not with Docker.
+    pub fn uses_mesos_runtime(&self) -> bool {
+        let of_app = || serde_json::from_str::<serde_json::Value>(&self.json).unwrap_or_default();
+        self.kind == DefinitionKind::Pod
+            || (self.json.contains("\"MESOS\"") && of_app()["container"]["type"] == "MESOS")
+    }
+}
+
 /// A group. Its members are the apps, pods and groups whose ids begin with its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {

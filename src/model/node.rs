@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::fetch::MESOS_SANDBOX;
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
 use super::name::NodeName;
 use super::reason::Reason;
@@ -86,6 +87,11 @@ impl NodeSpec {
         self.is_at_least_0_3()
     }
 
+    /// Whether its agent knows `default_working_dir`.
+    pub fn has_default_working_dir(&self) -> bool {
+        self.is_at_least_0_3() && !self.version.starts_with("0.3.")
+    }
+
     fn is_at_least_0_3(&self) -> bool {
         !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }
@@ -108,6 +114,11 @@ impl NodeSpec {
             if let Some((_, key)) = newer.into_iter().find(|(is_set, _)| *is_set) {
                 return Some((key, "a newer agent"));
             }
+        }
+        // Mesos' tasks start there as they did before.
+        let default_dir = task.options.default_working_dir.as_ref();
+        if default_dir.is_some_and(|dir| dir != MESOS_SANDBOX) && !self.has_default_working_dir() {
+            return Some(("default_working_dir", "a newer agent"));
         }
         let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);
         let has_own = has_own.then_some("volume of its own");

@@ -88,6 +88,9 @@ pub struct TaskOptions {
     /// Directories that it shares with the job's other tasks, by their path in the task.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub scratch: BTreeMap<String, Scratch>,
+    /// Containers: the working directory if neither the task nor its image names one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_working_dir: Option<String>,
     /// Containers: the task whose network they use, so that both have the same localhost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network_of: Option<TaskName>,
@@ -218,6 +221,7 @@ impl TaskOptions {
             host_pid: _,
             // These don't keep a task from an older agent.
             image_check: _,
+            default_working_dir: _,
             templates: _,
         } = self;
         let all = [

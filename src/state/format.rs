@@ -14,7 +14,7 @@ use super::projects::ProjectChange;
 use super::table::Change;
 use super::{Command, Rejected, Reply, State};
 use crate::match_command;
-use crate::model::job::JobSpec;
+use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::marathon::LABEL_ID;
 use crate::model::ownership::NameKind;
 use crate::model::reason::{Reason, legacy};
@@ -43,7 +43,7 @@ pub const SECOND: u32 = 2;
 pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
-/// Jobs that are shared for `auth.forward`.
+/// Jobs that are shared for `auth.forward`; `default_working_dir`.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -56,6 +56,9 @@ pub fn release(version: String, format: u32) -> String {
 /// The job as a cluster of `format` stores it: as an older release does, as long as one of its
 /// servers may have to read it.
 pub fn to_stored(mut job: JobSpec, format: u32) -> JobSpec {
+    if format < FOURTH && job.needs_format_4() {
+        job.each_part(|part| part.tasks.iter_mut().for_each(TaskSpec::translate_for_format_3));
+    }
     if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
         Arc::make_mut(workflow).drop_notes();
     }
@@ -105,6 +108,11 @@ impl Command {
         match_command!(self, |change| change.format(), {
             Self::ChangeProject { change: ProjectChange::Name { name, .. }, .. }
                 if name.kind == NameKind::Job =>
+            {
+                FOURTH
+            }
+            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } | Self::ResizeJob { spec, .. }
+                if spec.needs_format_4() =>
             {
                 FOURTH
             }

@@ -10,8 +10,9 @@ use super::chunk_set::ChunkSet;
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{Allocation, Assignment, Desired};
+use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::gpu::GpuUse;
-use crate::model::job::Protocol;
+use crate::model::job::{JobSpec, Protocol, TaskSpec};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
 use crate::model::node::Node;
 use crate::model::project::isolated;
@@ -295,10 +296,11 @@ impl State {
             Some(own) => own,
             None => self.jobs.get(&alloc.job)?.policies_of(alloc.version),
         };
-        let spec = match alloc.grant.isolated_as {
+        let mut spec = match alloc.grant.isolated_as {
             Some(user) => Arc::new(isolated((**spec).clone(), user)),
             None => spec.clone(),
         };
+        self.adapt_working_dirs(alloc, &mut spec);
         Some(Assignment {
             id: alloc.id,
             version: alloc.version,
@@ -307,6 +309,30 @@ impl State {
             owners: self.labelled_names(&spec),
             spec,
         })
+    }
+
+    /// An older agent gets the working directories of its release. A newer one also gets the sandbox
+    /// for apps that were stored without it: changing their jobs instead would restart their tasks.
+    fn adapt_working_dirs(&self, alloc: &Allocation, spec: &mut Arc<JobSpec>) {
+        if self.node(&alloc.node).is_some_and(|node| !node.has_default_working_dir()) {
+            if spec.needs_format_4() {
+                Arc::make_mut(spec).tasks.iter_mut().for_each(TaskSpec::translate_for_format_3);
+            }
+            return;
+        }
+        let lacks_dir = |task: &TaskSpec| {
+            task.is_from_marathon()
+                && task.image().is_some()
+                && task.options.default_working_dir.is_none()
+        };
+        let declared = || self.jobs.get(&alloc.job)?.version(alloc.version)?.marathon.as_ref();
+        if spec.tasks.iter().any(lacks_dir)
+            && declared().is_some_and(|app| app.uses_mesos_runtime())
+        {
+            for task in Arc::make_mut(spec).tasks.iter_mut().filter(|task| lacks_dir(task)) {
+                task.options.default_working_dir = Some(MESOS_SANDBOX.to_owned());
+            }
+        }
     }
 
     /// The stop orders for a node's agent, with their generation: for allocations that have not

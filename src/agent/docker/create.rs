@@ -57,6 +57,7 @@ pub(super) async fn start(
     owners::prepare_volumes(engine, order).await?;
     subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
     let (reference, image) = images::for_container(engine, order).await?;
+    body.working_dir = images::working_dir(engine, order, &reference).await?;
     body.image = Some(reference);
     anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
     let with_volumes = order.volumes_of == VolumeScope::Container;

@@ -68,6 +68,21 @@ pub(super) async fn for_container(
     Err(RuntimeError::ImageMissing(format!("image {name} is not on this node")))
 }
 
+/// The working directory of a new container of this image; none: the engine takes the image's.
+pub(super) async fn working_dir(
+    engine: &Engine,
+    order: &LaunchSpec,
+    reference: &str,
+) -> Result<Option<String>, RuntimeError> {
+    let (None, Some(default)) = (&order.spec.working_dir, &order.spec.options.default_working_dir)
+    else {
+        return Ok(order.spec.working_dir.clone());
+    };
+    let reference = utf8_percent_encode(reference, ESCAPED);
+    let found: Value = engine.get(&format!("/images/{reference}/json")).await?;
+    Ok(found["Config"]["WorkingDir"].as_str().is_none_or(str::is_empty).then(|| default.clone()))
+}
+
 /// Checks that the name did not get another image just before the container was created.
 pub(super) async fn check_container(
     engine: &Engine,

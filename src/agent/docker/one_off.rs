@@ -82,6 +82,8 @@ impl Docker {
         owners::prepare_volumes(engine, order).await?;
         subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         body.image = image.or(body.image);
+        let image = body.image.as_deref().unwrap_or_default();
+        body.working_dir = super::images::working_dir(engine, order, image).await?;
         body.tty = Some(command.tty);
         body.open_stdin = Some(command.stdin);
         body.stdin_once = Some(command.stdin);

@@ -29,7 +29,7 @@ use crate::model::name::{GroupName, JobId, ProjectName};
 use crate::model::reason::legacy::{self, NOT_EXPOSED};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::JobChange;
-use crate::state::format::THIRD;
+use crate::state::format::{FOURTH, THIRD};
 use crate::state::marathon::{JobWrite, MarathonDeploy, TargetVersion, VersionDeclaration};
 use crate::view::time::Time;
 
@@ -471,7 +471,10 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             TranslationContext { job, version, needs: &needs, jobs: &self.jobs, cluster_networks };
         let translated = if check { form.accept(around) } else { form.translate(around) };
         let mut translated = translated.map_err(|invalid| self.invalid(form.id(), invalid))?;
-        if self.draft.catalog.state.format() < THIRD {
+        if state.format() < FOURTH {
+            translated.spec.tasks.iter_mut().for_each(|task| task.translate_for_format_3());
+        }
+        if state.format() < THIRD {
             for (port, exposed) in
                 translated.spec.expose.iter().filter(|(_, exposed)| !exposed.rules.is_empty())
             {

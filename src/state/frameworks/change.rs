@@ -13,7 +13,7 @@ use crate::model::framework::{Disconnection, Framework, FrameworkInfo};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::time::Millis;
-use crate::state::format::THIRD;
+use crate::state::format::{FOURTH, THIRD};
 use crate::state::projects::SpecOrigin;
 use crate::state::table::Change;
 use crate::state::{
@@ -49,7 +49,12 @@ impl Change for FrameworkChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        match self {
+            Self::Launch { tasks, .. } if tasks.iter().any(|task| task.spec.needs_format_4()) => {
+                FOURTH
+            }
+            _ => THIRD,
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {

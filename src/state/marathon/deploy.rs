@@ -11,7 +11,7 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
 use crate::model::work::{self, MILLISECOND};
-use crate::state::format::{SECOND, THIRD};
+use crate::state::format::{FOURTH, SECOND, THIRD};
 use crate::state::projects::SpecOrigin;
 use crate::state::table::Change;
 use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, Reply, State, cost};
@@ -27,8 +27,14 @@ impl Change for MarathonChange {
 
     fn format(&self) -> u32 {
         let Self::Deploy(deploy) = self else { return SECOND };
-        let mut targets = deploy.writes.iter().filter_map(|write| write.after.as_ref());
-        if targets.any(|target| target.spec.needs_format_3()) { THIRD } else { SECOND }
+        let specs = || deploy.writes.iter().filter_map(|write| Some(&write.after.as_ref()?.spec));
+        if specs().any(|spec| spec.needs_format_4()) {
+            FOURTH
+        } else if specs().any(|spec| spec.needs_format_3()) {
+            THIRD
+        } else {
+            SECOND
+        }
     }
 
     fn bytes_max(&self) -> usize {

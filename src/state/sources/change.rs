@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Source, SourceAction, SourceChange};
-use crate::format::THIRD;
+use super::{ItemContent, ItemWrite, Source, SourceAction, SourceChange, SyncStep, WriteAction};
+use crate::format::{FOURTH, THIRD};
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
 use crate::model::role::{RoleBinding, Subject};
@@ -22,7 +22,9 @@ impl Change for SourceChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        let SourceAction::Step(_, SyncStep::Write(_, writes)) = &self.action else { return THIRD };
+        let is_newer = |write: &ItemWrite| matches!(&write.action, WriteAction::Put(ItemContent::Job(spec)) if spec.needs_format_4());
+        if writes.iter().any(is_newer) { FOURTH } else { THIRD }
     }
 
     fn base_work(&self, _: &State) -> u64 {

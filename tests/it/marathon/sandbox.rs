@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 
 use super::{each, sleeper, start, warnings};
+use crate::support::built_image::BuiltImage;
 use crate::support::docker::{docker, require_image};
 use crate::support::files::FileServer;
+use crate::support::{SHORT, wait_until};
 
 /// A health check that passes once the task has made this file in its sandbox.
 fn has_file(name: &str) -> Value {
@@ -57,6 +59,40 @@ fn a_process_has_its_files_and_keeps_its_volume_until_it_is_wiped() {
     marathon.until("/v2/apps/dead", |app| {
         app["app"]["lastTaskFailure"]["message"].as_str().is_some_and(|why| why.contains("404"))
     });
+}
+
+#[test]
+fn an_app_of_type_mesos_starts_in_its_sandbox_unless_its_image_names_a_directory() {
+    let image = BuiltImage::unique();
+    image.build(&["WORKDIR /tmp"]);
+    let (cluster, marathon) = start(&["docker"]);
+    let app = |id: &str, kind: &str, image: &str, cmd: &str| {
+        let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } });
+        let volumes = Vec::from_iter((id == "/db").then_some(volume));
+        let container = json!({ "type": kind, "docker": { "image": image }, "volumes": volumes });
+        let strategy = json!({ "minimumHealthCapacity": 0, "maximumOverCapacity": 0 });
+        let cmd = format!("{cmd}; exec sleep 1000");
+        let more = json!({ "cmd": cmd, "container": container, "upgradeStrategy": strategy });
+        marathon.post("/v2/apps", &sleeper(id, more))
+    };
+    let count = "mkdir -p data; echo x >>data/n; echo starts=$(wc -l <data/n)";
+    let made = [
+        app("/db", "MESOS", require_image(), count),
+        app("/own", "MESOS", &image.name, "echo in=$PWD."),
+        app("/docker", "DOCKER", require_image(), "echo in=$PWD."),
+    ];
+    made.into_iter().for_each(|reply| drop(marathon.ended(reply)));
+    let prints = |job: &str, text: &str| {
+        wait_until(&format!("{job} to print {text}"), SHORT, || {
+            let output = cluster.orch(&["logs", job]).stdout;
+            if output.contains(text) { Ok(()) } else { Err(output) }
+        });
+    };
+    prints("own", "in=/tmp.");
+    prints("docker", "in=/.");
+    prints("db", "starts=1");
+    marathon.ended(marathon.post("/v2/apps/db/restart", &json!({})));
+    prints("db", "starts=2");
 }
 
 #[test]

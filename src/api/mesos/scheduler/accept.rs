@@ -21,7 +21,7 @@ use crate::model::time::Millis;
 use crate::planner::offers::Capacity;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
-use crate::state::{Reply, State};
+use crate::state::{Reply, State, format};
 
 /// One invalid task of a framework is logged in this time.
 const LOG_INTERVAL: Millis = Millis::from_secs(10);
@@ -169,7 +169,8 @@ fn check(
         )));
     }
     let node = state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
-    let mut spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
+    let spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
+    let mut spec = format::to_stored(spec, state.format());
     admission::check_jobs(&own.caller, state, Verb::Write, std::slice::from_ref(&spec))
         .inspect_err(audit_denial)
         .map_err(|problem| Invalid(problem.detail))?;
