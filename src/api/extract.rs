@@ -19,6 +19,7 @@ use crate::limits::{
     API_BODY_BYTES_MAX, API_BODY_DRAIN_BYTES, API_BODY_TIMEOUT_MS, API_SMALL_BODY_BYTES,
     IDEMPOTENCY_KEY_CHARS_MAX,
 };
+use crate::model::expression::quote_too_long;
 use crate::model::problem::nearest;
 
 /// Query parameters. Unknown and repeated ones are refused.
@@ -230,14 +231,32 @@ pub(super) struct SizedJsonBody<T>(pub(super) T, pub(super) usize);
 impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for SizedJsonBody<T> {
     type Rejection = Problem;
     async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
-        let media_type = media_type(request.headers());
-        if media_type.as_deref() != Some("application/json") {
-            return Err(unsupported_media_type(media_type.as_deref(), "application/json"));
-        }
-        let WholeBody(body) = WholeBody::from_request(request, context).await?;
+        let body = json_bytes(request, context).await?;
         let bytes = body.len();
         Ok(Self(read_json(context, body).await?, bytes))
     }
+}
+
+/// Like [`SizedJsonBody`], for the values of runs: a number that is too long keeps its digits.
+#[derive(Debug)]
+pub(super) struct ExactJsonBody<T>(pub(super) T, pub(super) usize);
+
+impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for ExactJsonBody<T> {
+    type Rejection = Problem;
+    async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
+        let body = json_bytes(request, context).await?;
+        let bytes = body.len();
+        let read = move || parse_json(quote_too_long(&body).as_deref().unwrap_or(&body));
+        Ok(Self(context.work.parse(bytes, read).await??, bytes))
+    }
+}
+
+async fn json_bytes(request: Request, context: &Context) -> Result<Bytes, Problem> {
+    let media_type = media_type(request.headers());
+    if media_type.as_deref() != Some("application/json") {
+        return Err(unsupported_media_type(media_type.as_deref(), "application/json"));
+    }
+    Ok(WholeBody::from_request(request, context).await?.0)
 }
 
 /// Like [`JsonBody`]; the default if there is neither a body nor a content type.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::job::{LONGEST_WINDOW, check_ports, check_sharing};
 use crate::keys::{self, Key, key};
 use crate::limits::{QUESTION_BYTES_MAX, RUN_VALUES_MAX, TASKS_MAX};
-use crate::model::expression::text;
+use crate::model::expression::{LongNumbers, text};
 use crate::model::job::TaskSpec;
 use crate::model::name::TaskName;
 use crate::model::time::Millis;
@@ -164,7 +164,7 @@ fn question(item: &Item<'_>, report: &mut Diagnostics) -> Option<QuestionSpec> {
             item.invalid_as_written(report, NOT_FILLED);
         } else if answer.len() > QUESTION_BYTES_MAX {
             item.invalid(report, format!("has more than {QUESTION_BYTES_MAX} bytes; shorten it"));
-        } else if let Err(why) = kind.read(&answer) {
+        } else if let Err(why) = kind.read(&answer, LongNumbers::Exact) {
             item.invalid(report, why);
         }
         answer

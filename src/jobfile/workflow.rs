@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::job::LONGEST_WINDOW;
 use crate::keys;
 use crate::limits::{PAUSE_AFTER_MAX, RUN_VALUES_MAX, TRIGGERS_MAX};
-use crate::model::expression::{Value, text};
+use crate::model::expression::{LongNumbers, Value, text};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobName, ProjectName};
 use crate::model::time::Millis;
@@ -78,7 +78,7 @@ fn read_value(node: &Node, as_written: bool) -> Value {
         Tree::Null => Value::Null,
         Tree::Bool(is) => Value::Bool(*is),
         Tree::Number(text) => {
-            let number = serde_json::from_str::<Value>(text).ok();
+            let number = LongNumbers::Exact.read_json(text.as_bytes()).ok();
             let number = number.filter(|number| !as_written || number.to_string() == *text);
             number.unwrap_or_else(|| text.as_str().into())
         }
@@ -194,17 +194,18 @@ fn input(item: &Item<'_>, report: &mut Diagnostics) -> Option<WorkflowInput> {
     fields.check_keys(report, keys::INPUT, &[]);
     let kind = fields.get("type").and_then(|item| read_enum(&item, &ValueKind::NAMES, report));
     let kind = kind.unwrap_or_default();
-    let mut of_kind = |item: &Item<'_>| match kind.check(value_for(kind, item.node)) {
-        Ok(value) if text::any_expression(&value) => {
-            item.invalid_as_written(report, step_checks::NOT_FILLED);
-            None
-        }
-        Ok(value) => Some(value),
-        Err(why) => {
-            item.invalid(report, why);
-            None
-        }
-    };
+    let mut of_kind =
+        |item: &Item<'_>| match kind.check(value_for(kind, item.node), LongNumbers::Exact) {
+            Ok(value) if text::any_expression(&value) => {
+                item.invalid_as_written(report, step_checks::NOT_FILLED);
+                None
+            }
+            Ok(value) => Some(value),
+            Err(why) => {
+                item.invalid(report, why);
+                None
+            }
+        };
     let default = fields.get("default").and_then(|item| of_kind(&item));
     let mut values = Vec::new();
     if let Some(item) = fields.get("choices") {
@@ -316,7 +317,7 @@ fn trigger(
             match input {
                 None => report.add(at, &item.path, "is no input of the job; add it under inputs"),
                 Some(input) if !text::any_expression(&value) => {
-                    if let Err(why) = input.check(value.clone()) {
+                    if let Err(why) = input.check(value.clone(), LongNumbers::Exact) {
                         item.invalid(report, why);
                     }
                 }

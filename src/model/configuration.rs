@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::expression::text::{expressions, fill_text};
-use super::expression::{MeteredScope, Scope, Value};
+use super::expression::{LongNumbers, MeteredScope, Scope, Value};
 use super::job::TaskSpec;
 use super::variable::{Variable, VariablePath};
 use super::work::{self, WorkMeter};
@@ -83,6 +83,8 @@ pub struct ConfigTree {
     top: BTreeMap<String, Value>,
     /// The paths locked by the layers so far, with their values.
     locks: Vec<(VariablePath, Value)>,
+    /// Exact once it has a variable that is.
+    long_numbers: LongNumbers,
 }
 
 impl ConfigTree {
@@ -101,6 +103,9 @@ impl ConfigTree {
                 return;
             }
             self.put(path, variable.content(), merge);
+            if variable.exact {
+                self.long_numbers = LongNumbers::Exact;
+            }
             locked.extend(variable.locked.then_some(path));
         }
         // The highest lock decides.
@@ -201,6 +206,10 @@ impl Scope for ConfigTree {
     /// Templates convert no text: another result would deploy their jobs again.
     fn is_format_2(&self) -> bool {
         true
+    }
+
+    fn long_numbers(&self) -> LongNumbers {
+        self.long_numbers
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::expression::Value;
+use super::expression::{LongNumbers, Value};
 use super::name::{JobId, ProjectName};
 use super::time::Timestamp;
 use crate::limits::{VARIABLE_DEPTH_MAX, VARIABLE_PATH_BYTES_MAX};
@@ -181,6 +181,10 @@ pub struct Variable {
     /// Whether the value is JSON instead of a text.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
+    /// Whether it is JSON with a long number, and was written in format 4 or later. Others are
+    /// rounded as before, since another value would deploy the jobs that read them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exact: bool,
     /// Whether lower layers can't change it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub locked: bool,
@@ -222,7 +226,8 @@ impl Variable {
 
     /// Its value in the tree of configuration.
     pub fn content(&self) -> Value {
-        let parsed = self.json.then(|| serde_json::from_slice(&self.value).ok()).flatten();
+        let numbers = if self.exact { LongNumbers::Exact } else { LongNumbers::Rounded };
+        let parsed = self.json.then(|| numbers.read_json(&self.value).ok()).flatten();
         parsed.unwrap_or_else(|| Value::Text(String::from_utf8_lossy(&self.value).into_owned()))
     }
 }

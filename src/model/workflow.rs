@@ -28,7 +28,7 @@ pub use self::resources::parse_cores;
 pub use self::task_options::StepTaskOptions;
 pub use self::topics::{BacklogSource, PublishStep, TopicRef, TopicUse};
 pub use self::trigger::{JobEvent, OverlapPolicy, Trigger, TriggerEvent};
-use super::expression::{Expression, ExpressionError, Value, text};
+use super::expression::{Expression, ExpressionError, LongNumbers, Value, is_too_long, text};
 use super::job::JobSpec;
 use super::name::{JobId, JobName, TokenName};
 use super::schedule::Schedule;
@@ -93,8 +93,8 @@ impl WorkflowInput {
     ///
     /// # Errors
     /// It has another type, or is not one of the choices.
-    pub fn check(&self, value: Value) -> Result<Value, String> {
-        let value = self.kind.check(value)?;
+    pub fn check(&self, value: Value, numbers: LongNumbers) -> Result<Value, String> {
+        let value = self.kind.check(value, numbers)?;
         if !self.choices.is_empty() && !self.choices.contains(&value) {
             let choices: Vec<_> = self.choices.iter().map(ToString::to_string).collect();
             return Err(format!("must be one of {}", choices.join(", ")));
@@ -136,14 +136,20 @@ impl ValueKind {
     ///
     /// # Errors
     /// It is not valid; the message is a clause that follows the value's name.
-    pub fn read(self, text: &str) -> Result<Value, String> {
+    pub fn read(self, text: &str, numbers: LongNumbers) -> Result<Value, String> {
         let wrong = || format!("{text:?} is not a valid {}", self.as_str());
         match self {
             Self::String => Ok(Value::Text(text.to_owned())),
             Self::Boolean => text.trim().parse().map(Value::Bool).map_err(|_| wrong()),
+            Self::Number if numbers == LongNumbers::Exact && is_too_long(text.trim()) => {
+                Err(format!(
+                    "{} exceeds the 64 bits of a whole number; use the type string",
+                    text.trim()
+                ))
+            }
             Self::Number | Self::Json => {
-                let value = serde_json::from_str(text.trim()).map_err(|_| wrong())?;
-                self.check(value)
+                let value = numbers.read_json(text.trim().as_bytes()).map_err(|_| wrong())?;
+                self.check(value, numbers)
             }
         }
     }
@@ -152,7 +158,7 @@ impl ValueKind {
     ///
     /// # Errors
     /// It can't be converted.
-    pub fn check(self, value: Value) -> Result<Value, String> {
+    pub fn check(self, value: Value, numbers: LongNumbers) -> Result<Value, String> {
         match (self, value) {
             (Self::Json, value) => Ok(value),
             (Self::String, value @ Value::Text(_)) => Ok(value),
@@ -161,7 +167,7 @@ impl ValueKind {
             }
             (Self::Boolean, value @ Value::Bool(_)) => Ok(value),
             (Self::Number, value @ (Value::Int(_) | Value::Double(_))) => Ok(value),
-            (Self::Number | Self::Boolean, Value::Text(text)) => self.read(&text),
+            (Self::Number | Self::Boolean, Value::Text(text)) => self.read(&text, numbers),
             (_, value) => Err(format!("is {}, and not a valid {}", value.kind(), self.as_str())),
         }
     }
@@ -689,6 +695,7 @@ impl Workflow {
     pub fn fill_inputs(
         &self,
         mut given: BTreeMap<String, Value>,
+        numbers: LongNumbers,
     ) -> Result<BTreeMap<String, Value>, String> {
         let known = || {
             let names: Vec<_> = self.inputs.keys().map(String::as_str).collect();
@@ -705,7 +712,7 @@ impl Workflow {
         for (name, input) in &self.inputs {
             let value = match (given.remove(name), &input.default) {
                 (Some(value), _) => {
-                    input.check(value).map_err(|why| format!("input {name}: {why}"))?
+                    input.check(value, numbers).map_err(|why| format!("input {name}: {why}"))?
                 }
                 (None, Some(default)) => default.clone(),
                 (None, None) => {

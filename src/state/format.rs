@@ -14,6 +14,7 @@ use super::projects::ProjectChange;
 use super::table::Change;
 use super::{Command, Rejected, Reply, State};
 use crate::match_command;
+use crate::model::expression::LongNumbers;
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::marathon::LABEL_ID;
 use crate::model::ownership::NameKind;
@@ -43,7 +44,7 @@ pub const SECOND: u32 = 2;
 pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
-/// Jobs that are shared for `auth.forward`; `default_working_dir`.
+/// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -93,6 +94,11 @@ impl State {
     /// Whether apply bounds its work.
     pub(crate) fn is_bounded(&self) -> bool {
         self.format >= THIRD
+    }
+
+    /// How runs and new variables treat long whole numbers.
+    pub(crate) fn long_numbers(&self) -> LongNumbers {
+        if self.format >= FOURTH { LongNumbers::Exact } else { LongNumbers::Rounded }
     }
 
     /// Whether runs have to follow the rules of release 0.2.0, which some servers may still have.

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use super::change::{CONTROL, values};
 use crate::api::context::{Context, Indexed, project};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, SizedJsonBody};
+use crate::api::extract::{ExactJsonBody, IdempotencyKey, Params};
 use crate::api::from_state::run;
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
@@ -30,7 +30,7 @@ pub(crate) async fn start_backfill(
     caller: Caller,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    SizedJsonBody(request, bytes): SizedJsonBody<StartBackfill>,
+    ExactJsonBody(request, bytes): ExactJsonBody<StartBackfill>,
 ) -> Result<(StatusCode, Indexed<BackfillStatus>), Problem> {
     let StartBackfill { job, from, until, parallel, no_cache, inputs } = request;
     let name: JobName = job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;

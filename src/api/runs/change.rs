@@ -11,7 +11,7 @@ use super::read::in_project;
 use crate::api::context::{Context, Indexed, project};
 use crate::api::error::Problem;
 use crate::api::extract::{
-    IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam, SizedJsonBody,
+    ExactJsonBody, IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam,
 };
 use crate::api::from_state::run;
 use crate::api::guard::Caller;
@@ -79,7 +79,7 @@ pub(crate) async fn start_run(
     caller: Caller,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    SizedJsonBody(ask, bytes): SizedJsonBody<StartRun>,
+    ExactJsonBody(ask, bytes): ExactJsonBody<StartRun>,
 ) -> Result<(StatusCode, Indexed<RunRow>), Problem> {
     let name: JobName =
         ask.job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
@@ -169,7 +169,7 @@ pub(crate) async fn answer_run(
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    SizedJsonBody(ask, bytes): SizedJsonBody<AnswerRequest>,
+    ExactJsonBody(ask, bytes): ExactJsonBody<AnswerRequest>,
 ) -> Result<Indexed<RunStatus>, Problem> {
     let run = in_project(id, query.project.as_deref())?;
     let view = context.newest().await?;

@@ -18,7 +18,7 @@ use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
 use crate::auth::secret::{api_secret, digest};
 use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
-use crate::model::expression::{MeteredScope, Value, text};
+use crate::model::expression::{LongNumbers, MeteredScope, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::schedule::RunTime;
@@ -165,7 +165,8 @@ fn inputs(
     let body: Value = if body.is_empty() {
         Value::Null
     } else {
-        serde_json::from_slice(body)
+        LongNumbers::Exact
+            .read_json(body)
             .map_err(|error| Problem::bad_request(format!("the body is not valid JSON: {error}")))?
     };
     trigger_values.insert("body".to_owned(), body);

@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::jobfile::writer;
 use crate::model::dependency::topological_ranks;
+use crate::model::expression::LongNumbers;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::status::fetch;
@@ -126,9 +127,11 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     for workflow in files.iter().flat_map(|file| &file.jobs).filter_map(|job| job.workflow.as_ref())
     {
         if workflow.triggers.is_empty() {
-            workflow.fill_inputs(runs::expression_values(&args.inputs)).map_err(|why| {
-                Failure::new(Exit::REFUSED, format!("{why}; nothing was changed"))
-            })?;
+            workflow
+                .fill_inputs(runs::expression_values(&args.inputs), LongNumbers::Exact)
+                .map_err(|why| {
+                    Failure::new(Exit::REFUSED, format!("{why}; nothing was changed"))
+                })?;
         }
     }
     let ids = files.iter().flat_map(|file| &file.jobs).map(|job| job.id());

@@ -1,7 +1,7 @@
 //! Type-checks an expression without evaluating it.
 
 use super::evaluate::equal;
-use super::{Expression, Function, Operator, Term, Value, path};
+use super::{Expression, Function, LongNumbers, Operator, Term, Value, path};
 
 /// The part of a path that stands for an item of a list: `steps.test[0].n` is `steps.test.[].n`.
 pub const ITEM: &str = "[]";
@@ -43,6 +43,7 @@ impl Type {
     fn can_equal(&self, other: &Self) -> bool {
         let same = |one: &Value, other: &Value| {
             equal(
+                LongNumbers::Rounded,
                 one.converted_for(other).as_ref().unwrap_or(one),
                 other.converted_for(one).as_ref().unwrap_or(other),
             )
@@ -119,7 +120,7 @@ fn tests_presence(term: &Term, wanted: &[&str]) -> bool {
             .iter()
             .filter_map(path)
             .any(|path| path.len() > 1 && path.iter().zip(wanted).all(|(one, other)| one == other)),
-        Term::Literal(_) | Term::Name(_) => false,
+        Term::Literal(_) | Term::LongLiteral(..) | Term::Name(_) => false,
         Term::Field(inner, _) | Term::Not(inner) | Term::Negate(inner) => any(&[inner]),
         Term::Index(one, other) | Term::Binary(_, one, other) => any(&[one, other]),
         Term::Conditional(condition, one, other) => any(&[condition, one, other]),
@@ -157,7 +158,7 @@ impl TypeChecker<'_> {
             });
         }
         match term {
-            Term::Literal(Value::Null) | Term::Name(_) => Type::Any,
+            Term::Literal(Value::Null) | Term::LongLiteral(..) | Term::Name(_) => Type::Any,
             Term::Literal(value) => Type::OneOf(vec![value.clone()]),
             Term::Field(inner, _) => self.each([&**inner], Type::Any),
             Term::Index(one, other) => self.each([&**one, other], Type::Any),

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use super::number::order_of_too_long;
 use super::{
-    Expression, ExpressionError, Function, LazyList, Operator, Scope, Term, Value,
+    Expression, ExpressionError, Function, LazyList, LongNumbers, Operator, Scope, Term, Value,
     expression_error, path,
 };
 use crate::limits::{CHECK_WORK_MS, EXPRESSION_VALUE_BYTES_MAX};
@@ -103,7 +104,26 @@ impl<'s> Evaluator<'s> {
     }
 
     fn contains(&self, items: &[Value], value: &Value) -> bool {
-        items.iter().any(|item| equal(&self.converted(item, value), &self.converted(value, item)))
+        items.iter().any(|item| self.combine(Operator::Equal, item, value) == Ok(Value::Bool(true)))
+    }
+
+    /// Applies an operator to two values, after texts are converted.
+    fn combine(
+        &self,
+        operator: Operator,
+        one: &Value,
+        other: &Value,
+    ) -> Result<Value, ExpressionError> {
+        let numbers = self.scope.long_numbers();
+        let long = (numbers == LongNumbers::Exact).then(|| order_of_too_long(one, other)).flatten();
+        match long {
+            Some(order) => satisfies(operator, order).map(Value::Bool).ok_or_else(|| {
+                expression_error("a whole number exceeds 64 bits; use double() to round it")
+            }),
+            None => {
+                binary(numbers, operator, &self.converted(one, other), &self.converted(other, one))
+            }
+        }
     }
 
     fn binary(&self, operator: Operator, one: &'s Term, other: &'s Term) -> EvalResult<'s> {
@@ -114,7 +134,7 @@ impl<'s> Evaluator<'s> {
         let right = operand(other, is_in || matches!(one, Term::List(_)))?;
         let value = match &*right {
             Value::List(items) if is_in => Value::Bool(self.contains(items, &left)),
-            _ => binary(operator, &self.converted(&left, &right), &self.converted(&right, &left))?,
+            _ => self.combine(operator, &left, &right)?,
         };
         Ok(Cow::Owned(value))
     }
@@ -123,6 +143,10 @@ impl<'s> Evaluator<'s> {
         self.check()?;
         let value = match term {
             Term::Literal(value) => return Ok(Cow::Borrowed(value)),
+            Term::LongLiteral(digits, rounded) => match self.scope.long_numbers() {
+                LongNumbers::Exact => digits.as_str().into(),
+                LongNumbers::Rounded => return Ok(Cow::Borrowed(rounded)),
+            },
             Term::Name(name) => self.named(name, None)?,
             Term::Field(of, key) => match self.summary(of, key) {
                 Some(value) => value,
@@ -135,6 +159,10 @@ impl<'s> Evaluator<'s> {
             }
             Term::Not(of) => Value::Bool(!self.holds(of)?),
             Term::Negate(of) => match &*self.term(of)? {
+                Value::Text(digits) if matches!(**of, Term::LongLiteral(..)) => {
+                    let negated = format!("-{digits}");
+                    negated.parse().map_or(Value::Text(negated), Value::Int)
+                }
                 Value::Int(number) => number.checked_neg().map(Value::Int).ok_or_else(too_large)?,
                 Value::Double(number) => Value::double(-number.0).ok_or_else(too_large)?,
                 other => {
@@ -323,35 +351,46 @@ fn to_bool(value: &Value) -> Result<bool, ExpressionError> {
     }
 }
 
-pub(super) fn equal(one: &Value, other: &Value) -> bool {
-    match (one.number(), other.number()) {
-        (Some(one), Some(other)) => one == other,
-        _ => one == other,
-    }
+pub(super) fn equal(numbers: LongNumbers, one: &Value, other: &Value) -> bool {
+    numbers.order(one, other).map_or_else(|| one == other, Ordering::is_eq)
 }
 
-fn order(one: &Value, other: &Value) -> Option<Ordering> {
+fn order(numbers: LongNumbers, one: &Value, other: &Value) -> Option<Ordering> {
     match (one, other) {
         (Value::Int(one), Value::Int(other)) => Some(one.cmp(other)),
         (Value::Text(one), Value::Text(other)) => Some(one.cmp(other)),
-        _ => one.number()?.partial_cmp(&other.number()?),
+        _ => numbers.order(one, other),
     }
 }
 
-fn binary(operator: Operator, one: &Value, other: &Value) -> Result<Value, ExpressionError> {
-    let compared = |is: fn(Ordering) -> bool| {
-        let order = order(one, other);
-        let kinds =
-            || expression_error(format!("{} and {} have no order", one.kind(), other.kind()));
-        Ok(Value::Bool(is(order.ok_or_else(kinds)?)))
-    };
+/// Whether a comparison holds for values in this order; none for any other operator.
+fn satisfies(operator: Operator, order: Ordering) -> Option<bool> {
+    Some(match operator {
+        Operator::Equal => order.is_eq(),
+        Operator::NotEqual => order.is_ne(),
+        Operator::Less => order.is_lt(),
+        Operator::LessOrEqual => order.is_le(),
+        Operator::Greater => order.is_gt(),
+        Operator::GreaterOrEqual => order.is_ge(),
+        _ => return None,
+    })
+}
+
+fn binary(
+    numbers: LongNumbers,
+    operator: Operator,
+    one: &Value,
+    other: &Value,
+) -> Result<Value, ExpressionError> {
     match operator {
-        Operator::Equal => Ok(Value::Bool(equal(one, other))),
-        Operator::NotEqual => Ok(Value::Bool(!equal(one, other))),
-        Operator::Less => compared(Ordering::is_lt),
-        Operator::LessOrEqual => compared(Ordering::is_le),
-        Operator::Greater => compared(Ordering::is_gt),
-        Operator::GreaterOrEqual => compared(Ordering::is_ge),
+        Operator::Equal => Ok(Value::Bool(equal(numbers, one, other))),
+        Operator::NotEqual => Ok(Value::Bool(!equal(numbers, one, other))),
+        Operator::Less | Operator::LessOrEqual | Operator::Greater | Operator::GreaterOrEqual => {
+            let holds = order(numbers, one, other).and_then(|order| satisfies(operator, order));
+            holds.map(Value::Bool).ok_or_else(|| {
+                expression_error(format!("{} and {} have no order", one.kind(), other.kind()))
+            })
+        }
         Operator::In => match other {
             Value::Map(map) => {
                 Ok(Value::Bool(matches!(one, Value::Text(key) if map.contains_key(key))))

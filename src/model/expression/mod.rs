@@ -6,6 +6,7 @@
 
 pub mod check;
 mod evaluate;
+mod number;
 mod parse;
 mod scope;
 pub mod script;
@@ -15,6 +16,7 @@ mod value;
 #[cfg(test)]
 mod tests;
 
+pub use number::{LongNumbers, is_too_long, quote_too_long};
 pub use scope::{LazyList, MeteredScope, Scope};
 pub use value::{Double, Value};
 
@@ -34,6 +36,8 @@ fn expression_error(message: impl Into<String>) -> ExpressionError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Term {
     Literal(Value),
+    /// A whole number that is too long: its digits, and its rounded value.
+    LongLiteral(String, Value),
     Name(String),
     Field(Box<Term>, String),
     Index(Box<Term>, Box<Term>),
@@ -125,7 +129,7 @@ fn collect<'t>(term: &'t Term, found: &mut Vec<Vec<&'t str>>) {
     }
     let mut each = |terms: &[&'t Term]| terms.iter().for_each(|term| collect(term, found));
     match term {
-        Term::Literal(_) | Term::Name(_) => {}
+        Term::Literal(_) | Term::LongLiteral(..) | Term::Name(_) => {}
         Term::Field(inner, _) | Term::Not(inner) | Term::Negate(inner) => each(&[inner]),
         Term::Index(one, other) | Term::Binary(_, one, other) => each(&[one, other]),
         Term::Conditional(condition, one, other) => each(&[condition, one, other]),

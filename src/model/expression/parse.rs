@@ -1,11 +1,14 @@
 //! Parses expressions: a tokenizer, then precedence climbing.
 
-use super::{Expression, ExpressionError, FUNCTIONS, Operator, Term, Value, expression_error};
+use super::{
+    Expression, ExpressionError, FUNCTIONS, Operator, Term, Value, expression_error, is_too_long,
+};
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_DEPTH_MAX};
 
 #[derive(Debug, Clone, PartialEq)]
 enum Token {
     Value(Value),
+    LongNumber(String, Value),
     Name(String),
     /// An operator, a bracket or a dot.
     Symbol(&'static str),
@@ -60,7 +63,7 @@ impl Expression {
 fn describe_token(token: &Token) -> String {
     match token {
         Token::Value(Value::Text(text)) => format!("{text:?}"),
-        Token::Value(value) => value.to_string(),
+        Token::Value(value) | Token::LongNumber(_, value) => value.to_string(),
         Token::Name(name) => name.clone(),
         Token::Symbol(sign) => (*sign).to_owned(),
     }
@@ -97,6 +100,9 @@ fn number(text: &str) -> Result<(Token, usize), ExpressionError> {
     let whole = digits.parse().ok().map(Value::Int);
     let value = whole.or_else(|| digits.parse().ok().and_then(Value::double));
     match value {
+        Some(value) if is_too_long(digits) => {
+            Ok((Token::LongNumber(digits.to_owned(), value), length))
+        }
         Some(value) => Ok((Token::Value(value), length)),
         None => Err(expression_error(format!("has {digits}, which is no number"))),
     }
@@ -263,6 +269,7 @@ impl Parser {
         self.at += 1;
         match token {
             Some(Token::Value(value)) => Ok(Term::Literal(value)),
+            Some(Token::LongNumber(digits, rounded)) => Ok(Term::LongLiteral(digits, rounded)),
             Some(Token::Name(name)) => {
                 if self.eat("(") {
                     self.call(&name, None)

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::Value;
+use super::{LongNumbers, Value};
 use crate::model::work::WorkMeter;
 
 /// The values that expressions can read. Only [`Scope::value`] is needed; the other methods return
@@ -26,6 +26,11 @@ pub trait Scope {
     /// Whether results have to be those of format 2, so that all servers compute the same.
     fn is_format_2(&self) -> bool {
         false
+    }
+
+    /// How long whole numbers are compared.
+    fn long_numbers(&self) -> LongNumbers {
+        LongNumbers::Exact
     }
 
     /// Counts the work of evaluations, which fail once it is exceeded.
@@ -73,6 +78,10 @@ impl Scope for MeteredScope<'_> {
 
     fn is_format_2(&self) -> bool {
         self.0.is_format_2()
+    }
+
+    fn long_numbers(&self) -> LongNumbers {
+        self.0.long_numbers()
     }
 
     fn meter(&self) -> Option<&WorkMeter> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::text::{fill, fill_text, holds};
-use super::{Expression, Value, script};
+use super::{Expression, LongNumbers, Value, script};
 
 fn scope() -> BTreeMap<String, Value> {
     let json = serde_json::json!({
@@ -40,6 +40,16 @@ fn expressions_have_the_values_of_cel() {
         ("[1, 'b', true, null]", "[1,\"b\",true,null]"),
         ("'it\\'s' == \"it's\"", "true"),
         ("1 < 2.5", "true"),
+        ("1700000000000000001 != 1700000000000000002", "true"),
+        ("'1700000000000000001' in [1700000000000000002]", "false"),
+        ("9007199254740993 > 9007199254740992.0 && 9007199254740993 != 9007199254740992.0", "true"),
+        ("9999999999999999998 == 9999999999999999999", "false"),
+        ("'18446744073709551615' > 9999999999999999999", "true"),
+        ("9223372036854775807 < 9223372036854775808", "true"),
+        ("-9223372036854775809 < -9223372036854775808", "true"),
+        ("-9223372036854775808 + 1", "-9223372036854775807"),
+        ("18446744073709551615", "18446744073709551615"),
+        ("25000000000000000000 / 1e18", "25"),
     ] {
         let found = Expression::parse(text).and_then(|parsed| parsed.evaluate(&scope()));
         assert_eq!(found.map(|value| value.to_string()).as_deref(), Ok(value), "{text}");
@@ -59,6 +69,7 @@ fn what_is_wrong_is_reported() {
         ("input.tag", "there is no input"),
         ("1 / 0", "divides by zero"),
         ("9223372036854775807 + 1", "the result is too large"),
+        ("18446744073709551615 - 1", "a whole number exceeds 64 bits"),
         ("'a' + 1", "can't add a number to a string; use string()"),
         ("1 && true", "needs true or false, not a number"),
         ("'a' < 1", "a string and a number have no order"),
@@ -78,6 +89,14 @@ fn what_is_wrong_is_reported() {
     ] {
         assert!(Expression::parse(&deep).is_err());
     }
+}
+
+#[test]
+fn json_keeps_the_digits_of_long_numbers() {
+    let json = r#"[-9223372036854775809,9223372036854775807,"\"123456789012345678901",1e30,18446744073709551615]"#;
+    let kept = r#"["-9223372036854775809",9223372036854775807,"\"123456789012345678901",1e+30,"18446744073709551615"]"#;
+    assert_eq!(LongNumbers::Exact.read_json(json.as_bytes()).unwrap().to_string(), kept);
+    assert!(LongNumbers::Exact.read_json(b"{123456789012345678901: 1}").is_err());
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Trigger, Workflow};
 use crate::limits::{BACKFILL_PARALLEL_MAX, BACKFILL_RUNS_MAX, RUN_VALUES_BYTES_MAX};
-use crate::model::expression::Value;
+use crate::model::expression::{LongNumbers, Value};
 use crate::model::schedule::{RunTime, ScheduleBound};
 use crate::model::time::Timestamp;
 
@@ -46,7 +46,9 @@ impl Workflow {
         }
         for (name, value) in &inputs {
             let input = self.inputs.get(name).ok_or_else(|| format!("there is no input {name}"))?;
-            input.check(value.clone()).map_err(|why| format!("input {name}: {why}"))?;
+            input
+                .check(value.clone(), LongNumbers::Exact)
+                .map_err(|why| format!("input {name}: {why}"))?;
         }
         let mut plan = BackfillPlan { inputs, parallel, ..BackfillPlan::default() };
         for ((_, trigger, schedule), index) in self.schedules().zip(0..) {

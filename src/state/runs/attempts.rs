@@ -11,7 +11,7 @@ use crate::limits::{LOST_ATTEMPTS_MAX, RUN_VALUES_BYTES_MAX, STEP_ALLOCATIONS_KE
 use crate::model::allocation::{
     AllocStatus, Allocation, Desired, Grant, Health, StopReason, TaskState,
 };
-use crate::model::expression::Value;
+use crate::model::expression::{LongNumbers, Value};
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::model::policy::{PolicyCheck, images};
@@ -290,7 +290,7 @@ impl ApplyContext<'_> {
         {
             self.change_cell(&mut run, step, cell, |cell| cell.artifacts_of = Some(alloc.id));
         }
-        match outcome(alloc, of_step, is_format_2) {
+        match outcome(alloc, of_step, is_format_2, self.state.long_numbers()) {
             Ok(outputs) => {
                 let remark = undeclared_output(alloc, &outputs).filter(|_| !is_format_2);
                 self.change_cell(&mut run, step, cell, |cell| cell.outputs = outputs);
@@ -401,11 +401,12 @@ fn outcome(
     alloc: &Allocation,
     step: &Step,
     is_format_2: bool,
+    numbers: LongNumbers,
 ) -> Result<BTreeMap<String, Value>, (StepFailure, Reason)> {
     let StepAction::Task(task) = &step.action else { return Ok(BTreeMap::new()) };
     let is_late = alloc.desired == Desired::Stop(StopReason::TimedOut) && !is_format_2;
     if alloc.status == AllocStatus::Complete && !is_late {
-        return outputs(alloc, task).map_err(|why| (StepFailure::Exit, why));
+        return outputs(alloc, task, numbers).map_err(|why| (StepFailure::Exit, why));
     }
     let any = |is: fn(&TaskState) -> bool| alloc.tasks.values().any(is);
     let cause = match alloc.notes.last() {
@@ -439,7 +440,11 @@ fn undeclared_output(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> 
 }
 
 /// Checks a step's outputs against their declaration.
-fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value>, Reason> {
+fn outputs(
+    alloc: &Allocation,
+    task: &TaskStep,
+    numbers: LongNumbers,
+) -> Result<BTreeMap<String, Value>, Reason> {
     let written: BTreeMap<&str, &str> = alloc
         .tasks
         .values()
@@ -451,7 +456,7 @@ fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value
         let Some(text) = written.get(name.as_str()) else {
             return Err(Reason::OutputMissing { name: name.as_str().into() });
         };
-        let value = kind.read(text).map_err(|why| Reason::OutputInvalid {
+        let value = kind.read(text, numbers).map_err(|why| Reason::OutputInvalid {
             name: name.as_str().into(),
             error: why.into(),
         })?;

@@ -205,7 +205,7 @@ impl ApplyContext<'_> {
                 let why = format!("{name} needs the answer {key}; add --answer {key}=VALUE");
                 return refused(RejectedCode::Invalid, why);
             };
-            match kind.check(value.clone()) {
+            match kind.check(value.clone(), self.state.long_numbers()) {
                 Ok(value) => drop(outputs.insert(key.clone(), value)),
                 Err(why) => return refused(RejectedCode::Invalid, format!("answer {key} {why}")),
             }

@@ -125,7 +125,8 @@ impl ApplyContext<'_> {
             }
             let spec = run.workflow.steps[usize::from(step)].question(name);
             let kind = spec.map(|spec| spec.kind).unwrap_or_default();
-            kind.read(&text).map_err(|why| format!("answer {name} {why}"))?;
+            kind.read(&text, self.state.long_numbers())
+                .map_err(|why| format!("answer {name} {why}"))?;
             Ok(text)
         };
         let value = answers.map(check).transpose().map_err(invalid)?;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{Cell, Run, StepState};
-use crate::model::expression::{LazyList, Scope, Value};
+use crate::model::expression::{LazyList, LongNumbers, Scope, Value};
 use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::Step;
 use crate::state::apply::ApplyContext;
@@ -34,7 +34,13 @@ impl State {
         let matrix = cell.map(|(step, cell)| run.steps[usize::from(step)].values(cell));
         let matrix = matrix.unwrap_or_default();
         meter.add(work::of(&matrix));
-        evaluate(&RunScope { run, matrix, meter, is_format_2: self.is_format_2() })
+        evaluate(&RunScope {
+            run,
+            matrix,
+            meter,
+            is_format_2: self.is_format_2(),
+            long_numbers: self.long_numbers(),
+        })
     }
 }
 
@@ -43,6 +49,7 @@ struct RunScope<'r> {
     matrix: BTreeMap<String, Value>,
     meter: &'r WorkMeter,
     is_format_2: bool,
+    long_numbers: LongNumbers,
 }
 
 impl Cell {
@@ -134,6 +141,10 @@ impl Scope for RunScope<'_> {
 
     fn is_format_2(&self) -> bool {
         self.is_format_2
+    }
+
+    fn long_numbers(&self) -> LongNumbers {
+        self.long_numbers
     }
 
     fn meter(&self) -> Option<&WorkMeter> {

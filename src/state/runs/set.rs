@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::limits::REPLICAS_MAX;
-use crate::model::expression::{Scope, Value, text};
+use crate::model::expression::{LongNumbers, Scope, Value, text};
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
 use crate::model::workflow::JobStep;
 
@@ -27,7 +27,9 @@ pub fn check_set(step: &JobStep, target: &JobSpec) -> Result<(), String> {
         let input = workflow.inputs.get(name);
         let input = input.ok_or_else(|| format!("set.{name}: {} has no such input", step.job))?;
         if !text::any_expression(value) {
-            input.check(value.clone()).map_err(|why| format!("set.{name}: {why}"))?;
+            input
+                .check(value.clone(), LongNumbers::Exact)
+                .map_err(|why| format!("set.{name}: {why}"))?;
         }
     }
     let mut required = workflow.inputs.iter().filter(|(_, input)| input.default.is_none());

@@ -79,7 +79,8 @@ impl ApplyContext<'_> {
         }
         self.started += u32::from(max.is_some());
         self.work.add(4 * cost::ROW + work::of(&workflow.inputs) + work::of(&order.trigger));
-        let inputs = workflow.fill_inputs(std::mem::take(&mut order.inputs));
+        let inputs =
+            workflow.fill_inputs(std::mem::take(&mut order.inputs), self.state.long_numbers());
         let inputs = inputs.map_err(|why| Rejected::new(RejectedCode::Invalid, why))?;
         let bytes: usize = inputs.iter().map(|(name, value)| name.len() + value.bytes()).sum();
         if bytes > RUN_VALUES_BYTES_MAX {

@@ -209,7 +209,11 @@ impl ApplyContext<'_> {
         if !trigger.inputs.is_empty() {
             self.work.add_each(content.body.len(), JSON_BYTE);
             if let Ok(body) = std::str::from_utf8(&content.body) {
-                let body = serde_json::from_str::<Value>(body).unwrap_or_else(|_| body.into());
+                let body = self
+                    .state
+                    .long_numbers()
+                    .read_json(body.as_bytes())
+                    .unwrap_or_else(|_| body.into());
                 details.insert("body".to_owned(), body);
             }
             inputs = self.trigger_inputs(trigger, &details)?;

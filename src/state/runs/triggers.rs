@@ -9,7 +9,7 @@ use super::run_time::add_time;
 use super::start::RunRequest;
 use super::{Run, RunChange, RunVerb};
 use crate::model::access::Digest;
-use crate::model::expression::{MeteredScope, Scope, Value, text};
+use crate::model::expression::{LongNumbers, MeteredScope, Scope, Value, text};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::reason::Reason;
@@ -161,6 +161,7 @@ fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
 struct TriggerScope<'t> {
     details: &'t TriggerContext,
     is_format_2: bool,
+    long_numbers: LongNumbers,
 }
 
 impl Scope for TriggerScope<'_> {
@@ -174,6 +175,10 @@ impl Scope for TriggerScope<'_> {
 
     fn is_format_2(&self) -> bool {
         self.is_format_2
+    }
+
+    fn long_numbers(&self) -> LongNumbers {
+        self.long_numbers
     }
 }
 
@@ -379,7 +384,11 @@ impl ApplyContext<'_> {
         trigger: &Trigger,
         details: &TriggerContext,
     ) -> Result<BTreeMap<String, Value>, String> {
-        let scope = TriggerScope { details, is_format_2: self.state.is_format_2() };
+        let scope = TriggerScope {
+            details,
+            is_format_2: self.state.is_format_2(),
+            long_numbers: self.state.long_numbers(),
+        };
         self.work.add(cost::ROW + work::of(&trigger.inputs));
         self.metered(|_, meter| {
             let input = |(name, value): (&String, &Value)| {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{PreviousVariable, VariableChange, VariableEdit, VariableTable};
 use crate::limits::{VARIABLE_REVISIONS_KEPT, VARIABLE_VALUE_BYTES_MAX};
 use crate::model::configuration::effect_on;
+use crate::model::expression::LongNumbers;
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath, read_json};
 use crate::model::work;
 use crate::state::apply::ApplyContext;
@@ -79,7 +80,17 @@ impl State {
                 }
                 let was_locked = || self.variables.get(&key).is_some_and(|known| known.locked);
                 let locked = lock.unwrap_or_else(was_locked);
-                Ok(Variable { value: value.clone(), json: *json, locked, ..Variable::default() })
+                // Floating-point numbers hold 15 digits.
+                let is_long =
+                    || value.split(|byte| !byte.is_ascii_digit()).any(|run| run.len() > 15);
+                let exact = *json && self.long_numbers() == LongNumbers::Exact && is_long();
+                Ok(Variable {
+                    value: value.clone(),
+                    json: *json,
+                    exact,
+                    locked,
+                    ..Variable::default()
+                })
             }
             VariableEdit::Delete => {
                 self.variables.get(&key).ok_or_else(missing)?;

@@ -104,3 +104,29 @@ fn mistakes_are_reported_at_submission(cluster: &Cluster) {
         ]);
     }
 }
+
+#[test]
+fn long_whole_numbers_stay_exact_or_are_refused() {
+    let cluster = Cluster::single("process");
+    let file = cluster.job_file(
+        r#"job: ids
+inputs: { a: number, b: number }
+steps:
+  differ: { when: inputs.a != inputs.b, run: 'true' }
+  write:
+    run: |
+      echo 'all={"id": 123456789012345678901}' >> $ORCH_OUTPUT
+    outputs: { all: json }
+  read: { needs: write, run: 'test ${{ steps.write.all.id }} = 123456789012345678901' }
+"#,
+    );
+    let start = |b: &str| cluster.orch(&["run", &file, "-i", "a=1700000000000000001", "-i", b]);
+    start("b=1700000000000000002");
+    let status = ended(&cluster, "ids.1");
+    assert_eq!(["differ", "read"].map(|name| &step(&status, name)["state"]), ["succeeded"; 2]);
+    assert_ne!(start("b=9999999999999999999").says(&["input b", "use the type string"]).code, 0);
+    let body = r#"{"job": "ids", "inputs": {"a": 1, "b": 123456789012345678901}}"#;
+    let kind = [("content-type", "application/json")];
+    let reply = cluster.api().send("POST", "/v1/runs", &kind, body.into()).unwrap();
+    assert!(reply.text().contains("use the type string"), "{}", reply.text());
+}

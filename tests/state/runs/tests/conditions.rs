@@ -141,3 +141,22 @@ fn the_smallest_max_in_a_group_holds() {
     played.succeed(alone);
     played.place_as(["it", "it"]);
 }
+
+#[test]
+fn long_numbers_are_exact_from_format_4_on() {
+    let file = "job: a\ninputs: { a: number, b: number }\nsteps:\n  \
+                differ: { when: inputs.a != inputs.b, command: x, outputs: { n: number } }\n";
+    let inputs = |b: &str| [("a", "1700000000000000001".into()), ("b", b.into())];
+    let mut older = Played::in_format(crate::state::format::THIRD, file);
+    older.start("a", &inputs("1700000000000000002")).unwrap();
+    assert_eq!(older.steps("a.1"), "differ skipped");
+    older.start("a", &inputs("9999999999999999999")).unwrap();
+
+    let mut played = Played::new(file);
+    let why = played.start("a", &inputs("9999999999999999999")).unwrap_err().message;
+    assert!(why.contains("use the type string"), "{why}");
+    played.start("a", &inputs("1700000000000000002")).unwrap();
+    let [differ] = played.place_as(["differ"]);
+    played.report(differ, AllocStatus::Complete, &[("n", "18446744073709551615")]);
+    assert!(played.outcome("a.1").contains("exceeds the 64 bits"), "{}", played.outcome("a.1"));
+}
