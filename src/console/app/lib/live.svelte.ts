@@ -1,4 +1,5 @@
 import { type Schemas, socket } from './api';
+import { parseExact } from './json';
 import { merge } from './patch';
 
 /** The views of the server, by name. */
@@ -45,7 +46,9 @@ export class Live<T> {
     opened.onmessage = (event: MessageEvent<string>) => {
       this.#retry = RETRY_MS;
       connection.lost = false;
-      const said = JSON.parse(event.data) as { whole?: unknown; change?: unknown };
+      // A run has the inputs and outputs of its users.
+      const parse = this.query.view === 'run' ? parseExact : JSON.parse;
+      const said = parse(event.data) as { whole?: unknown; change?: unknown };
       this.#value = 'whole' in said ? said.whole : merge(this.#value, said.change);
       const { problem } = this.#value as { problem?: { detail: string } };
       this.problem = problem?.detail;

@@ -1,6 +1,7 @@
 /** Log lines: joining, paging, highlighting and folding. */
 import { type Piece, pieces } from './ansi';
 import type { Schemas } from './api';
+import { parseExact } from './json';
 
 export type LogLine = Schemas['LogLine'];
 
@@ -57,19 +58,13 @@ export function highlighted(line: string, search?: RegExp): (Piece & { match?: b
   return found;
 }
 
-const STRING_OR_LONG_NUMBER = /"(?:[^"\\]|\\.)*"|(?<![\d.])-?\d{16,}(?![\d.eE])/g;
-
 /** The message and fields of a line that is a JSON object. */
 export function structured(
   line: string,
 ): { message: string; rest: string; fields: [string, string][] } | undefined {
   if (!line.startsWith('{')) return undefined;
   try {
-    // IDs of 64 bits would be rounded.
-    const exact = line.replace(STRING_OR_LONG_NUMBER, (text) =>
-      text[0] === '"' ? text : `"${text}"`,
-    );
-    const fields = Object.entries(JSON.parse(exact) as object).map(
+    const fields = Object.entries(parseExact(line) as object).map(
       ([name, value]): [string, string] => [
         name,
         typeof value === 'string' ? value : JSON.stringify(value),

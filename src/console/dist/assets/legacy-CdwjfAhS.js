@@ -1,0 +1,1 @@
+import{xn as e}from"./index-CdTd_6Ts.js";e();

@@ -1,1 +1,0 @@
-import{bn as e}from"./index-DpdRUDh5.js";e();
