@@ -190,67 +190,6 @@ impl JobSpec {
         self.tasks.iter().any(TaskSpec::is_from_marathon)
     }
 
-    /// Converts it to the job that release 0.2.0 made of the same app.
-    pub fn translate_for_format_2(&mut self) {
-        if let (Some(_), JobKind::Service { replicas }) = (self.update.limits, self.kind) {
-            let (order, max_parallel) = (Some(self.order()), self.max_parallel(replicas));
-            self.update = UpdatePolicy { order, max_parallel, limits: None, ..self.update.clone() };
-        }
-        for exposed in self.expose.values_mut() {
-            (exposed.share, exposed.rules) = Default::default();
-        }
-        for task in &mut self.tasks {
-            for check in task.healthcheck.iter_mut().chain(&mut task.options.healthchecks) {
-                check.unhealthy_after = None;
-                check.retries = check.retries.min(CHECK_RETRIES_MAX);
-            }
-            if task.names_mesos_sandbox() {
-                let (source, target) = (VolumeSource::Tmpfs, MESOS_SANDBOX.to_owned());
-                task.volumes.push(VolumeMount { source, target, read_only: false });
-            }
-        }
-    }
-
-    /// Whether a server of release 0.1.0 would drop a part of it.
-    pub fn needs_format_2(&self) -> bool {
-        !self.depends_on.is_empty()
-            || self.workflow.is_some()
-            || !self.expose.is_empty()
-            || self.update.traffic.is_some()
-            || !self.placement.with.is_empty()
-            || self.placement.together.is_some()
-            || self.placement.limits_values()
-            || self.placement.has_patterns()
-            || self.reschedule.factor.is_some()
-            || self.restart.until_success
-            || self.tasks.iter().any(TaskSpec::needs_format_2)
-    }
-
-    /// Whether a server of release 0.2.0 would drop a part of it.
-    pub fn needs_format_3(&self) -> bool {
-        self.adopts_existing
-            || self.publish_not_ready
-            || self.placement_needs_format_3()
-            || self.autoscale.is_some()
-            || self.image_update.is_some()
-            || self.depends_on.iter().any(|needed| needed.restart)
-            || self.all_tasks().any(|task| task.options.image_check.is_some())
-            || self.has_zero_reservation()
-            || self.all_tasks().any(|task| task.options.key_of_format_3().is_some())
-            || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_3)
-            || self.all_tasks().any(TaskSpec::is_process_with_volumes)
-            || self.update.limits.is_some()
-            || self.update.steps.is_some()
-            || self.expose.values().any(ExposeSpec::needs_format_3)
-            || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
-            || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())
-    }
-
-    /// Whether a server of release 0.3.0 would drop a part of it.
-    pub fn needs_format_4(&self) -> bool {
-        self.all_tasks().any(|task| task.options.default_working_dir.is_some())
-    }
-
     /// The webhook that is notified of a failed run.
     pub fn on_failure(&self) -> Option<&WebhookTarget> {
         self.workflow.as_ref()?.on_failure.as_ref()

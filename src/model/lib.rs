@@ -32,6 +32,7 @@ pub mod image;
 pub mod incident;
 pub mod issuer;
 pub mod job;
+mod job_formats;
 pub mod log_fields;
 pub mod log_match;
 pub mod marathon;

@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use build::Build;
 pub use files::{DEFAULT_NAMES, OVERRIDES, dot_env, is_compose};
+pub use project::normalize_name;
 
 use self::application::application;
 use self::load::ComposeLoader;
@@ -104,12 +105,6 @@ pub struct ComposeError {
     pub problems: Vec<Problem>,
     /// All files that were read.
     pub files: Vec<ComposeFile>,
-}
-
-/// A name in the form that names of jobs have: `My_db` is `my-db`.
-pub fn normalize_name(name: &str) -> String {
-    let name = name.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    name.trim_matches('-').to_owned()
 }
 
 /// Reads the files of an application, merged in their order, on the machine where they are.

@@ -1,4 +1,4 @@
-//! The name of an application's project.
+//! The name of an application's project, and names as jobs have them.
 
 use super::load::texts;
 use super::{ComposeFile, ComposeOptions};
@@ -31,4 +31,10 @@ pub(super) fn name(
     let is_kept = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(*c);
     let name: String = name.to_lowercase().chars().filter(is_kept).collect();
     name.trim_start_matches(['_', '-']).to_owned()
+}
+
+/// A name in the form that names of jobs have: `My_db` is `my-db`.
+pub fn normalize_name(name: &str) -> String {
+    let name = name.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    name.trim_matches('-').to_owned()
 }

@@ -134,6 +134,7 @@ fn options_are_read_back_and_need_format_2() {
         .with_memory(Some(64 << 20), Some(128 << 20));
     let address = "127.0.0.1".parse().unwrap();
     task.options = TaskOptions {
+        default_working_dir: None,
         image_check: None,
         step: Default::default(),
         fetch: Vec::new(),

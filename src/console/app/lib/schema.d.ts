@@ -2207,7 +2207,7 @@ export interface components {
         NameRequest: {
             /** @description `claim`, `release`, `share` or `unshare`. */
             action: string;
-            /** @description `host`, `path`, `volume` or `network`. */
+            /** @description `host`, `path`, `volume`, `network` or `job`. */
             kind: string;
             /** @description The name. */
             name: string;
@@ -2216,7 +2216,7 @@ export interface components {
         };
         /** @description A host name, path, volume or network with its owner. */
         NameRow: {
-            /** @description `host`, `path`, `volume` or `network`. */
+            /** @description `host`, `path`, `volume`, `network` or `job`. */
             kind: string;
             /** @description The name. */
             name: string;

@@ -112,7 +112,8 @@ fn a_range_that_cannot_be_run_is_refused() {
 
 #[test]
 fn the_snapshot_of_a_backfill_keeps_its_bytes() {
-    let mut played = Played::new(
+    let mut played = Played::in_format(
+        crate::state::format::THIRD,
         "job: a\ntrigger: { every: 24h, pause_after: 2 }\nconcurrency: db\n\
          outputs: { day: '${{ trigger.date }}' }\n\
          steps: { it: { command: x, resources: { cpu: '${{ 10 }}m' } } }",
