@@ -239,6 +239,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         let read = match self.read_ahead.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => {
                 buffer.put_slice(&[byte]);
+                // Alone, it would be forwarded and followed by the next check, byte after byte. The
+                // next read finds an end or an error again.
+                if buffer.remaining() > 0 {
+                    let _ = Pin::new(&mut self.stream).poll_read(cx, buffer);
+                }
                 Poll::Ready(Ok(()))
             }
             None => Pin::new(&mut self.stream).poll_read(cx, buffer),
@@ -356,5 +361,16 @@ mod tests {
         assert!(wrote.is_ok() && read.is_ok());
         let error = ours.write_all(&[0; 10]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
+    async fn the_check_of_a_client_does_not_split_its_upload() {
+        let (mut client, stream) = tokio::io::duplex(1000);
+        let request = Arc::new(LastRequest::default());
+        request.record(true);
+        let mut stream = TimeoutStream::new(stream, request, ProxyTimeouts::default());
+        client.write_all(&[b'x'; 100]).await.unwrap();
+        stream.flush().await.unwrap();
+        assert_eq!(stream.read(&mut [0; 1000]).await.unwrap(), 100);
     }
 }
