@@ -115,7 +115,11 @@ impl<'s> Evaluator<'s> {
         other: &Value,
     ) -> Result<Value, ExpressionError> {
         let numbers = self.scope.long_numbers();
-        let long = (numbers == LongNumbers::Exact).then(|| order_of_too_long(one, other)).flatten();
+        let joins =
+            matches!((operator, one, other), (Operator::Add, Value::Text(_), Value::Text(_)));
+        let long = (numbers == LongNumbers::Exact && !joins)
+            .then(|| order_of_too_long(one, other))
+            .flatten();
         match long {
             Some(order) => satisfies(operator, order).map(Value::Bool).ok_or_else(|| {
                 expression_error("a whole number exceeds 64 bits; use double() to round it")

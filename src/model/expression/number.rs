@@ -57,14 +57,23 @@ pub fn is_too_long(text: &str) -> bool {
         && text.parse::<i64>().is_err()
 }
 
-/// The order of two whole numbers, if at least one of them is too long to be a number.
+/// The order of two numbers or numeric texts, if at least one of them is too long to be a number.
+/// None beside a floating-point number, to which the long one is converted.
 pub(super) fn order_of_too_long(one: &Value, other: &Value) -> Option<Ordering> {
     let is_long = |value: &Value| matches!(value, Value::Text(text) if is_too_long(text));
-    let is_whole = |value: &Value| matches!(value, Value::Int(_)) || is_long(value);
-    if !(is_whole(one) && is_whole(other) && (is_long(one) || is_long(other))) {
+    let is_double = |value: &Value| matches!(value, Value::Double(_));
+    if !(is_long(one) || is_long(other)) || is_double(one) || is_double(other) {
         return None;
     }
-    let (one, other) = (one.to_string(), other.to_string());
+    let number = |value: &Value| value.converted_for(&Value::Int(0));
+    let digits = |value: &Value| match number(value).as_ref().unwrap_or(value) {
+        _ if is_long(value) => Some(value.to_string()),
+        Value::Int(number) => Some(number.to_string()),
+        _ => None,
+    };
+    let Some((one, other)) = digits(one).zip(digits(other)) else {
+        return LongNumbers::Exact.order(&number(one)?, &number(other)?);
+    };
     let by_size = (one.len(), &one).cmp(&(other.len(), &other));
     Some(match (one.starts_with('-'), other.starts_with('-')) {
         (false, false) => by_size,
