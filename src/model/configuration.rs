@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::expression::text::{expressions, fill_text};
 use super::expression::{LongNumbers, MeteredScope, Scope, Value};
+use super::fetch::MESOS_SANDBOX;
 use super::job::TaskSpec;
 use super::variable::{Variable, VariablePath};
 use super::work::{self, WorkMeter};
@@ -370,6 +371,18 @@ pub fn render(
 
 /// Whether two tasks differ only in values that change without a restart.
 pub fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
+    // A newer translation of the same app restarts nothing: its next container starts in the sandbox.
+    if one.options.default_working_dir.is_none()
+        && other.options.default_working_dir.as_deref() == Some(MESOS_SANDBOX)
+    {
+        let mut older = other.clone();
+        older.translate_for_format_3();
+        return runs_the_same(one, &older);
+    } else if other.options.default_working_dir.is_none()
+        && one.options.default_working_dir.as_deref() == Some(MESOS_SANDBOX)
+    {
+        return runs_the_same(other, one);
+    }
     let without = |task: &TaskSpec| {
         let mut task = task.clone();
         let stays = |(_, template): &(&String, &Template)| template.on_change != OnChange::Restart;

@@ -81,7 +81,7 @@ pub fn merge(
     Ok(merged)
 }
 
-/// Adds the fields that release 0.2.0 left out to an app's job; `translated` is the current
+/// Adds the fields that older releases left out to an app's job; `translated` is the current
 /// translation of the same definition. A merge alone would never add them, since no definition has
 /// changed.
 pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobSpec {
@@ -114,8 +114,24 @@ pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobS
         if task.volumes.is_empty() {
             task.volumes.clone_from(&now.volumes);
         }
+        backfill_working_dir(task, now);
     }
     job
+}
+
+/// Lets a task of release 0.3.0 start where it would `now`, with the volumes that it needs there.
+fn backfill_working_dir(task: &mut TaskSpec, now: &TaskSpec) {
+    let (None, Some(dir)) = (&task.options.default_working_dir, &now.options.default_working_dir)
+    else {
+        return;
+    };
+    task.options.default_working_dir = Some(dir.clone());
+    task.working_dir.take_if(|own| own == dir && now.working_dir.is_none());
+    for mount in now.volumes.iter().filter(|mount| mount.target.starts_with(dir)) {
+        if task.volumes.iter().all(|known| known.target != mount.target) {
+            task.volumes.push(mount.clone());
+        }
+    }
 }
 
 /// A translation with the names of the job. A job that is no app gets none of Marathon's variables.

@@ -119,3 +119,21 @@ fn a_plan_that_scales_down_ends_when_the_chosen_replica_has() {
     run(&mut state, [stop, report("n1", 1, AllocStatus::Stopped)]);
     assert_eq!(steps(&state), [0_usize; 0]);
 }
+
+#[test]
+fn a_task_of_type_mesos_gets_its_sandbox_without_a_restart() {
+    use crate::model::fetch::MESOS_SANDBOX;
+    let read = |keys: &str| {
+        let text =
+            format!("{{ job: db, replicas: 1, image: a, legacy_environment: marathon, {keys} }}");
+        crate::jobfile::read(&text, crate::jobfile::Format::Yaml).unwrap().remove(0)
+    };
+    for fetch in ["", "fetch: 'http://h/a',"] {
+        let new = read(&format!("{fetch} default_working_dir: {MESOS_SANDBOX}"));
+        let old = format::to_stored(new.clone(), format::THIRD);
+        assert_eq!(old.tasks[0].working_dir.is_some(), !fetch.is_empty());
+        assert!(new.needs_format_4() && !old.needs_format_4());
+        assert!(old.runs_the_same_as(&new) && new.runs_the_same_as(&old));
+    }
+    assert!(!read("").runs_the_same_as(&read("default_working_dir: /srv")));
+}
