@@ -316,8 +316,11 @@ impl Forwarding<'_> {
             None => {
                 let source = if !is_delimited && !response.body().is_end_stream() {
                     UpstreamConn::UntilClose { _conn: line }
-                } else if is_private || authenticates_connection(response.headers()) {
+                } else if is_private {
                     UpstreamConn::Private(line, self.client.private.clone(), self.from)
+                } else if authenticates_connection(response.headers()) {
+                    // The client's credential gets a new connection.
+                    UpstreamConn::Http1(line, None)
                 } else {
                     UpstreamConn::Http1(
                         line,

@@ -1,8 +1,8 @@
 //! Connections to replicas that belong to one client connection.
 //!
 //! NTLM and Negotiate authenticate a connection, not a request: later requests on it need no
-//! credentials. So after such a challenge or credential it never returns to the shared pool, and the
-//! client's next requests go to it.
+//! credentials. So after such a challenge or credential it never returns to the shared pool, and
+//! after a credential, the client's next requests go to it.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
@@ -66,7 +66,10 @@ impl PrivateConns {
     /// Keeps a connection after its response has ended.
     pub(super) fn release(&self, from: IpAddr, replica: &Arc<Replica>, conn: Http1Conn) {
         let mut all = lock(&self.0);
-        all.retain(|idle| idle.replica.strong_count() > 0 && !idle.conn.is_closed());
+        all.retain(|idle| {
+            let is_replaced = idle.from == from && idle.leads_to(replica);
+            !is_replaced && idle.replica.strong_count() > 0 && !idle.conn.is_closed()
+        });
         if all.len() == IDLE_MAX {
             all.remove(0);
         }

@@ -102,6 +102,10 @@ impl ForwardAuth {
     fn target(&self, of: &Forwarding<'_>) -> Result<(Url, bool), ForwardError> {
         let mut url = Url::parse(&self.url).map_err(unavailable)?;
         let labels: Vec<_> = url.host_str().unwrap_or_default().split('.').collect();
+        // Admission has not read this spelling as a job.
+        if self.job.is_none() && matches!(labels[..], [.., _, _, DOMAIN] | [.., _, _, DOMAIN, ""]) {
+            return Err(unavailable("not a valid name of a job; use http://JOB.PROJECT.orch"));
+        }
         let ("http", [_, _, DOMAIN], Some(JobId { project, name: job })) =
             (url.scheme(), &labels[..], &self.job)
         else {
