@@ -235,7 +235,11 @@ pub(super) async fn submit_jobs(
 
 /// The job in the cluster's log format, which is only certain in the newest state.
 pub(super) async fn to_stored_format(context: &Context, spec: JobSpec) -> Result<JobSpec, Problem> {
-    if spec.workflow.is_none() && !spec.is_compose() && spec == spec.clone().in_format_1() {
+    if spec.workflow.is_none()
+        && !spec.is_compose()
+        && !spec.needs_format_4()
+        && spec == spec.clone().in_format_1()
+    {
         return Ok(spec);
     }
     Ok(format::to_stored(spec, context.newest().await?.state.format()))

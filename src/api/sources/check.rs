@@ -263,7 +263,9 @@ impl CommitTrial {
             !wanted.contains(key) && self.state.item_content(&self.id, key).is_some()
         };
         let pruned = planned.writes.iter().filter(|write| write.action == WriteAction::Prune);
-        let blocked = self.source.items.keys().filter(|_| planned.blocked);
+        let blocked =
+            self.source.items.iter().filter(|(_, item)| planned.blocked && !item.orphaned);
+        let blocked = blocked.map(|(key, _)| key);
         let key = pruned.map(|write| &write.key).chain(blocked).find(is_gone)?;
         let message = format!(
             "a submodule or a link to nothing, which may define {} {}, so nothing is pruned; repair \

@@ -16,7 +16,7 @@ pub(super) struct Links {
     pub(super) needs: BTreeMap<String, Vec<String>>,
 }
 
-/// A link that Compose would refuse gives no order, since earlier releases accept its file.
+/// A link that Compose would refuse, or that could never be met, gives no order, since earlier releases accept its file.
 pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
     let declared = |service: &Entry| {
         let needed = service.value.get("depends_on").map(|node| as_map(node.clone()));
@@ -38,6 +38,8 @@ pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
             }
             let why = if !order.contains_key(target) {
                 "it is not an active service"
+            } else if services.iter().any(|one| one.key == target && has_no_replicas(one)) {
+                "it has no replicas"
             } else if depends_on(&order, target, name) {
                 "that would be a cycle"
             } else {
@@ -49,6 +51,11 @@ pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
         }
     }
     links
+}
+
+fn has_no_replicas(service: &Entry) -> bool {
+    let deployed = service.value.get("deploy").and_then(|deploy| deploy.get("replicas"));
+    deployed.or(service.value.get("scale")).is_some_and(|count| texts(count) == ["0"])
 }
 
 /// Whether `from` is `to`, or depends on it through any others.

@@ -106,7 +106,7 @@ pub(super) fn groups(
 }
 
 /// The names of the networks that would otherwise have the same as another: `a_b` beside `a-b`. The
-/// first in the file keeps it, so that a network that is added takes none that is deployed.
+/// first in the file keeps it, so that a network that is appended takes none that is deployed.
 pub(super) fn distinct_names(
     declared: &[Entry],
     services: &[Entry],

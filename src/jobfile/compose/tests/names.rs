@@ -73,11 +73,11 @@ fn a_link_is_a_dependency() {
 #[test]
 fn links_that_compose_refuses_give_no_order() {
     let found = good(
-        "services:\n  a: { image: x, links: [b, a, gone, off] }\n  b: { image: x, links: [c] }\n  \
-         c: { image: x, depends_on: [a] }\n  off: { image: x, profiles: [p] }\n",
+        "services:\n  a: { image: x, links: [b, a, gone, off, idle] }\n  b: { image: x, links: [c] }\n  \
+         c: { image: x, depends_on: [a] }\n  off: { image: x, profiles: [p] }\n  idle: { image: x, scale: 0 }\n",
     );
     assert_eq!([needs(&found, "a"), needs(&found, "b")], [vec!["b"], vec![]]);
-    for target in ["a", "gone", "off", "c"] {
+    for target in ["a", "gone", "off", "idle", "c"] {
         let note = format!("link to {target} gives no order");
         assert!(found.notes.iter().any(|one| one.contains(&note)), "{:?}", found.notes);
     }
