@@ -14,7 +14,6 @@ use super::constraint::{Constraint, NodeProperty};
 pub use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork, Subnet};
 use super::dependency::Dependency;
 use super::expose::ExposeSpec;
-use super::fetch::MESOS_SANDBOX;
 pub use super::health::{CheckPort, HealthCheck, Probe};
 use super::image::ImageUpdate;
 pub use super::lifecycle::{
@@ -29,7 +28,6 @@ use super::route_rules::RouteRules;
 use super::secret::SecretName;
 use super::time::Millis;
 use super::workflow::{StepAction, WebhookTarget, Workflow};
-use crate::limits::CHECK_RETRIES_MAX;
 
 /// The specification of a job, in one version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -481,7 +479,7 @@ impl TaskSpec {
     }
 
     /// Whether a server of release 0.1.0 would drop a part of it.
-    fn needs_format_2(&self) -> bool {
+    pub(super) fn needs_format_2(&self) -> bool {
         let mut checks = self.healthcheck.iter().chain(&self.readiness);
         !self.options.is_empty()
             || self.resources.needs_format_2()

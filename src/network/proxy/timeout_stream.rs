@@ -368,7 +368,7 @@ mod tests {
         let (mut client, stream) = tokio::io::duplex(1000);
         let request = Arc::new(LastRequest::default());
         request.record(true);
-        let mut stream = TimeoutStream::new(stream, request, ProxyTimeouts::default());
+        let mut stream = TimeoutStream::new(stream, request, TIMEOUTS);
         client.write_all(&[b'x'; 100]).await.unwrap();
         stream.flush().await.unwrap();
         assert_eq!(stream.read(&mut [0; 1000]).await.unwrap(), 100);
