@@ -27,6 +27,7 @@ use crate::model::policy::Policy;
 use crate::model::problem::Problem;
 use crate::server::alerts::read_rule_file;
 
+const EXTENSIONS: [&str; 4] = ["yaml", "yml", "json", "toml"];
 /// Charged for a file with problems, whose expansion is not known.
 const INVALID_FILE_BYTES: usize = 32 << 10;
 /// As `PUT /v1/rule-files` allows.
@@ -122,18 +123,19 @@ impl SourceReader<'_> {
             let (directory, name) = split_path(relative);
             let is_hidden = directory.split('/').any(|part| part.starts_with('.'))
                 || (name.starts_with('.') && name != ".env");
-            if is_hidden || rules.ignores(relative) {
-                continue;
-            }
-            if is_unread(&file) {
-                // It may be meant as a directory.
-                if rules.ignores(&format!("{relative}/")) {
+            // It may be meant as a directory, which an allow list of file names includes.
+            let may_have = |end| !rules.ignores(&format!("{relative}/a.{end}"));
+            if !is_hidden && is_unread(&file) {
+                if !EXTENSIONS.into_iter().any(may_have) {
                     continue;
                 }
                 self.loader.unread.borrow_mut().insert(file.clone());
             }
+            if is_hidden || rules.ignores(relative) {
+                continue;
+            }
             let end = name.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase());
-            if matches!(end.as_deref(), Some("yaml" | "yml" | "json" | "toml"))
+            if end.is_some_and(|end| EXTENSIONS.contains(&end.as_str()))
                 || (name == ".env" && self.lists_compose_files(&file))
             {
                 self.files.insert(file);

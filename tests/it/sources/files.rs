@@ -90,7 +90,7 @@ fn nothing_is_pruned_while_a_link_or_submodule_is_not_read() {
     let first = shop.git.commit("Links", &[]);
     shop.put("shop", "--path prod --prune");
     contains(&shop.wait("shop", "synced", &first), "prod/local: skipped");
-    shop.git.commit("Ignore it", &[("prod/.orchignore", "local/\n")]);
+    shop.git.commit("Ignore it", &[("prod/.orchignore", "*\n!*/\n!*.yaml\nlocal/\n")]);
     shop.push("synced");
 
     shop.git.git(&["mv", "base", "common"]);
