@@ -1,5 +1,7 @@
 //! Administrators' commands on names: claim, release and share.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::jobs::name_taken_message;
@@ -109,10 +111,29 @@ impl ApplyContext<'_> {
         };
         if claim != known {
             self.work.add(2 * cost::ROW);
+            if let Some(known) = known.filter(|_| name.kind == NameKind::Job) {
+                let keeps = |user: &ProjectName| claim.as_ref().is_some_and(|now| now.allows(user));
+                self.end_exceptions(name, |user| known.allows(user) && !keeps(user));
+            }
             self.state.ownership.put(name, claim);
             self.emit_project_event(project, ProjectEvent::Changed, done);
         }
         Ok(())
+    }
+
+    /// Takes a name from the exceptions of jobs, which would outlast the end of its share.
+    fn end_exceptions(&mut self, name: &ClusterName, loses: impl Fn(&ProjectName) -> bool) {
+        self.work.add_each(self.state.jobs.len(), cost::SCAN);
+        for (id, job) in &self.state.jobs.clone() {
+            if loses(&id.project)
+                && job.exceptions.as_ref().is_some_and(|kept| kept.names.contains(name))
+            {
+                self.work.add(cost::JOB);
+                let mut job = (**job).clone();
+                Arc::make_mut(job.exceptions.get_or_insert_default()).names.remove(name);
+                self.state.put_job(id.clone(), Arc::new(job));
+            }
+        }
     }
 
     fn new_claim(&self, project: &ProjectName, name: &ClusterName) -> Result<NameClaim, Rejected> {

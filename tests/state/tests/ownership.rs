@@ -471,5 +471,11 @@ fn a_route_keeps_the_job_that_it_called_before_format_4() {
         let other = forward_to("http://ledger.bank.orch/");
         refused(&mut state, submit("blog/web", &other), "belongs to project bank");
         refused(&mut state, submit("blog/new", &had), "belongs to project bank");
+        // The end of a share is also that of the exception.
+        ok(&mut state, stop("blog/web"));
+        for action in [NameAction::Share(with("blog")), NameAction::Unshare(with("blog"))] {
+            ok(&mut state, name("bank", NameKind::Job, "bank/sso", action));
+        }
+        refused(&mut state, submit("blog/web", &had), "belongs to project bank");
     }
 }
