@@ -12,7 +12,7 @@ use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
-use super::from_state::{expose, network_warnings, workflow_warnings};
+use super::from_state::{expose, network_warnings, volume_warnings, workflow_warnings};
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
@@ -147,6 +147,7 @@ impl DryRun {
     ) -> Result<JobPlan, Problem> {
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
         said.extend(network_warnings::warnings(&self.state, spec, file));
+        said.extend(volume_warnings::warnings(&self.state, spec));
         let spec = format::to_stored(spec.clone(), self.state.format());
         let spec = Arc::new(spec);
         said.extend(warnings(&self.state, &spec));

@@ -11,7 +11,7 @@ use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use super::from_state::job::warnings;
-use super::from_state::{expose, network_warnings, workflow_warnings};
+use super::from_state::{expose, network_warnings, volume_warnings, workflow_warnings};
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
@@ -168,6 +168,7 @@ pub(super) async fn submit_jobs(
                     [
                         workflow_warnings::warnings(&state, job, &jobs),
                         network_warnings::warnings(&state, job, &jobs),
+                        volume_warnings::warnings(&state, job),
                     ]
                     .concat()
                 };

@@ -15,6 +15,7 @@ pub(super) mod image;
 pub(super) mod job;
 pub(crate) mod incident;
 pub(crate) mod network_warnings;
+pub(crate) mod volume_warnings;
 pub(super) mod node;
 pub(super) mod ownership;
 pub(super) mod preview;

@@ -1,0 +1,98 @@
+//! Warnings at submission about data that will not be where it seems to be.
+
+use std::path::Path;
+
+use crate::jobfile::compose::normalize_name;
+use crate::model::job::{JobSpec, VolumeSource};
+use crate::model::workflow::StepAction;
+use crate::state::State;
+
+/// Number of warnings for a job.
+const WARNINGS_SHOWN: usize = 10;
+
+pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+    let all = respelled_volume(state, spec).into_iter().chain(artifacts_in_memory(spec));
+    all.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())).collect()
+}
+
+/// Compose's projects `a_b` and `a-b` are one project here, but have different volumes.
+fn respelled_volume(state: &State, spec: &JobSpec) -> Option<String> {
+    let stored = state.job(&spec.id()).filter(|_| spec.is_compose())?.spec();
+    let mut dropped =
+        stored.named_volumes().filter(|old| spec.named_volumes().all(|new| new != *old));
+    dropped.find_map(|old| {
+        let is_new = |new: &&str| stored.named_volumes().all(|known| known != *new);
+        let new = spec.named_volumes().filter(is_new).find(|new| normalize_name(new) == normalize_name(old))?;
+        Some(format!(
+            "volume {new} replaces {old}, which keeps the data; if these are two applications, give \
+             one another project with --project"
+        ))
+    })
+}
+
+/// What is in memory is gone when a step's container has ended, before its artifacts are read.
+fn artifacts_in_memory(spec: &JobSpec) -> Vec<String> {
+    let mut found = Vec::new();
+    for step in spec.workflow.iter().flat_map(|workflow| &workflow.steps) {
+        let StepAction::Task(task) = &step.action else { continue };
+        let Some(own) = task.spec.tasks.first() else { continue };
+        let dir = Path::new(own.working_dir.as_deref().unwrap_or("/"));
+        let in_memory = own.volumes.iter().filter(|mount| mount.source == VolumeSource::Tmpfs);
+        for target in in_memory.map(|mount| &mount.target) {
+            let overlaps = |artifact: &&String| {
+                let plain = artifact.split('/').take_while(|part| !part.contains(['*', '?', '[']));
+                let base = plain.fold(dir.to_owned(), |path, part| path.join(part));
+                base.starts_with(target)
+                    || (Path::new(target).starts_with(&base) && base != Path::new("/"))
+            };
+            found.extend(task.artifacts.iter().find(overlaps).map(|artifact| {
+                format!(
+                    "step {}: the files of artifact {artifact} in the tmpfs {target} are not kept; use a \
+                     volume there",
+                    step.name
+                )
+            }));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobfile::{Format, read};
+    use crate::state::{Command, Stamp};
+
+    fn job(keys: &str) -> JobSpec {
+        read(&format!("{{ job: a, {keys} }}"), Format::Yaml).unwrap().remove(0)
+    }
+
+    #[test]
+    fn artifacts_in_a_tmpfs_get_a_warning() {
+        for (keys, count) in [
+            ("working_dir: /w, tmpfs: /w/out, artifacts: out/", 1),
+            ("working_dir: /w, tmpfs: /w/t/m, artifacts: 't/**'", 1),
+            ("tmpfs: /out, artifacts: 'out/*.xml'", 1),
+            ("tmpfs: /tmp, artifacts: ['**/*.xml', out]", 0),
+        ] {
+            let spec = job(&format!("steps: {{ it: {{ image: x, {keys} }} }}"));
+            assert_eq!(warnings(&State::default(), &spec).len(), count, "{keys}");
+        }
+    }
+
+    #[test]
+    fn a_volume_of_another_spelling_of_the_project_gets_a_warning() {
+        let with = |volume| {
+            job(&format!("image: x, legacy_environment: compose, volumes: ['{volume}:/d']"))
+        };
+        let mut state = State::default();
+        let submit = Command::SubmitJob { spec: with("a_b_data").into(), if_version: None };
+        state
+            .apply_to_completion(Stamp { index: 1, ..state.stamp() }, &submit.into())
+            .reply
+            .unwrap();
+        let counts =
+            ["a-b_data", "a_b_data", "other"].map(|volume| warnings(&state, &with(volume)).len());
+        assert_eq!(counts, [1, 0, 0]);
+    }
+}
