@@ -91,7 +91,8 @@ pub(super) async fn adopt_job(
     let mut version = 0;
     if !dry_run && refused.is_empty() {
         let command = Command::AdoptJob { spec: Arc::new(spec), adoptions };
-        let Reply::Job { version: made, .. } = context.propose(None, command).await?.reply else {
+        let Reply::Job { version: made, .. } = context.propose(&caller, None, command).await?.reply
+        else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
         };
         version = made;

@@ -2,14 +2,15 @@
 //! refusals.
 //!
 //! Rows never contain a raw request body. `details` describes what each proposed command changes; a
-//! handler that changes something without a command, or has more details, calls [`describe`].
+//! handler that changes something without a command, or has more details, calls
+//! [`AuditRecord::describe`].
 
 pub(crate) mod details;
 mod topics;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::extract::{MatchedPath, Query, Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
@@ -100,17 +101,13 @@ pub(super) async fn read_audit(
     Ok(([(header::CONTENT_TYPE, kind)], rows).into_response())
 }
 
-tokio::task_local! {
-    /// Of the current request.
-    static PROGRESS: AuditProgress;
-}
-
-/// What a request has done so far, also if its client closes the connection.
+/// What a request has done so far, for its row; also if its client closes the connection. The default
+/// records nothing: without an audit log, and for the server's own work.
 #[derive(Debug, Clone, Default)]
-struct AuditProgress(Arc<Mutex<AuditFacts>>);
+pub(crate) struct AuditRecord(Option<Arc<Mutex<AuditFacts>>>);
 
 #[derive(Debug, Default)]
-struct AuditFacts {
+pub(crate) struct AuditFacts {
     /// The request passed authorization.
     allowed: bool,
     jobs: Vec<AuditedJob>,
@@ -125,46 +122,49 @@ struct AuditFacts {
     index: Option<u64>,
 }
 
-impl AuditProgress {
-    fn lock(&self) -> MutexGuard<'_, AuditFacts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl AuditRecord {
+    pub(crate) fn start() -> Self {
+        Self(Some(Arc::default()))
     }
-}
 
-/// Records that the current request has passed all authorization checks.
-pub(super) fn mark_allowed() {
-    // Without an audit log, there is nothing to note it in.
-    let _ = PROGRESS.try_with(|progress| progress.lock().allowed = true);
-}
+    /// Reads or changes the facts; none if nothing is recorded.
+    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut AuditFacts) -> T) -> Option<T> {
+        Some(change(&mut self.0.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
 
-/// Records the user that the current request logs in.
-pub(super) fn set_login_user(who: String) {
-    let _ = PROGRESS.try_with(|progress| progress.lock().who = Some(who));
-}
+    /// Records that the request has passed all authorization checks.
+    pub(crate) fn mark_allowed(&self) {
+        self.with(|facts| facts.allowed = true);
+    }
 
-/// Records the caller of a request whose credential only its handler can check.
-pub(super) fn set_caller(who: &str) {
-    let _ = PROGRESS.try_with(|progress| progress.lock().caller = Some(who.to_owned()));
-}
+    /// Records the user that the request logs in.
+    pub(crate) fn set_login_user(&self, who: String) {
+        self.with(|facts| facts.who = Some(who));
+    }
 
-/// Records that a part of the current request was denied, which its status does not show.
-pub(super) fn record_denial(details: Value) {
-    let _ = PROGRESS.try_with(|progress| progress.lock().has_attempted_change = true);
-    describe(details);
-}
+    /// Records the caller of a request whose credential only its handler can check.
+    pub(crate) fn set_caller(&self, who: &str) {
+        self.with(|facts| facts.caller = Some(who.to_owned()));
+    }
 
-/// Adds the fields of an object to the details of the current request's row, except for those that are
-/// null or empty. They must not be secret.
-pub(super) fn describe(details: Value) {
-    let Value::Object(fields) = details else { return };
-    let is_set = |(_, value): &(String, Value)| match value {
-        Value::Null => false,
-        Value::Array(items) => !items.is_empty(),
-        Value::Object(fields) => !fields.is_empty(),
-        _ => true,
-    };
-    let fields = fields.into_iter().filter(is_set);
-    let _ = PROGRESS.try_with(|progress| progress.lock().details.extend(fields));
+    /// Records that a part of the request was denied, which its status does not show.
+    pub(crate) fn record_denial(&self, details: Value) {
+        self.with(|facts| facts.has_attempted_change = true);
+        self.describe(details);
+    }
+
+    /// Adds the fields of an object to the details of the row, except for those that are null or empty.
+    /// They must not be secret.
+    pub(crate) fn describe(&self, details: Value) {
+        let Value::Object(fields) = details else { return };
+        let is_set = |(_, value): &(String, Value)| match value {
+            Value::Null => false,
+            Value::Array(items) => !items.is_empty(),
+            Value::Object(fields) => !fields.is_empty(),
+            _ => true,
+        };
+        self.with(|facts| facts.details.extend(fields.into_iter().filter(is_set)));
+    }
 }
 
 /// The jobs that a command gives new versions.
@@ -175,12 +175,12 @@ pub(super) enum JobVersions {
     Known(Vec<AuditedJob>),
 }
 
-/// Records what the current request is about to change: its client may not wait for the outcome.
-pub(super) fn record_proposal(command: &Command) -> JobVersions {
-    if PROGRESS.try_with(|progress| progress.lock().has_attempted_change = true).is_err() {
+/// Records what a request is about to change: its client may not wait for the outcome.
+pub(super) fn record_proposal(record: &AuditRecord, command: &Command) -> JobVersions {
+    if record.with(|facts| facts.has_attempted_change = true).is_none() {
         return JobVersions::Known(Vec::new());
     }
-    describe(details::of(command));
+    record.describe(details::of(command));
     match command {
         Command::SubmitJob { spec, .. }
         | Command::AdoptJob { spec, .. }
@@ -202,10 +202,9 @@ fn audited_job(id: &JobId, version: u64) -> AuditedJob {
     AuditedJob { project: id.project.to_string(), job: id.name.to_string(), version }
 }
 
-/// Records what the current request has changed.
-pub(super) fn record_commit(jobs: JobVersions, committed: &CommittedReply) {
-    let _ = PROGRESS.try_with(|progress| {
-        let mut done = progress.lock();
+/// Records what a request has changed.
+pub(super) fn record_commit(record: &AuditRecord, jobs: JobVersions, committed: &CommittedReply) {
+    record.with(|done| {
         done.index = Some(match &committed.reply {
             Reply::Variable { index } => *index,
             _ => committed.index,
@@ -237,7 +236,7 @@ pub(super) struct FailureReason {
 /// Records a request before its response is sent, and counts it by caller.
 pub(super) async fn record(
     State(context): State<Context>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let Some(log) = context.audit.clone() else { return next.run(request).await };
@@ -261,17 +260,20 @@ pub(super) async fn record(
         from,
         method: request.method().clone(),
         uri: request.uri().clone(),
-        progress: AuditProgress::default(),
+        progress: AuditRecord::start(),
         is_framework_call,
         // Anybody can send these two, and could fill the log with them.
         is_recorded: !is_traffic && (!(reads || is_login) || requirements().is_audited(route)),
     };
-    let response = PROGRESS.scope(asked.progress.clone(), next.run(request)).await;
-    if is_framework_call {
-        let facts = asked.progress.lock();
-        context.metrics.count_caller(facts.caller.as_ref().unwrap_or(&asked.who), route);
+    if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
+        caller.audit = asked.progress.clone();
     }
-    let has_logged_in = asked.progress.lock().who.is_some();
+    let response = next.run(request).await;
+    if is_framework_call {
+        let caller = asked.progress.with(|facts| facts.caller.clone()).flatten();
+        context.metrics.count_caller(caller.as_ref().unwrap_or(&asked.who), route);
+    }
+    let has_logged_in = asked.progress.with(|facts| facts.who.is_some()) == Some(true);
     if let Some(log) = asked.log.take()
         && (asked.needs_row() || has_logged_in || is_refusal(&response))
     {
@@ -293,7 +295,7 @@ struct PendingAudit {
     from: Option<IpAddr>,
     method: Method,
     uri: Uri,
-    progress: AuditProgress,
+    progress: AuditRecord,
     is_recorded: bool,
     /// Frameworks send thousands of calls a second, most of which change nothing.
     is_framework_call: bool,
@@ -301,12 +303,14 @@ struct PendingAudit {
 
 impl PendingAudit {
     fn needs_row(&self) -> bool {
-        self.is_recorded || (self.is_framework_call && self.progress.lock().has_attempted_change)
+        self.is_recorded
+            || (self.is_framework_call
+                && self.progress.with(|facts| facts.has_attempted_change) == Some(true))
     }
 
     fn row(&self, row: AuditRow, response: Option<&Response>) -> AuditRow {
         let AuditFacts { jobs, details, index, who, caller, .. } =
-            std::mem::take(&mut *self.progress.lock());
+            self.progress.with(std::mem::take).unwrap_or_default();
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut row = AuditRow {
             who: who.or(caller).or_else(|| Some(self.who.clone())),
@@ -336,7 +340,7 @@ impl Drop for PendingAudit {
     fn drop(&mut self) {
         if let Some(log) = self.log.take()
             && self.needs_row()
-            && self.progress.lock().allowed
+            && self.progress.with(|facts| facts.allowed) == Some(true)
         {
             log.enqueue(self.row(log.request(), None));
         }

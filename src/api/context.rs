@@ -15,7 +15,7 @@ use super::agents::Agents;
 use super::audit;
 use super::error::Problem;
 use super::gauges::GaugeSources;
-use super::guard::{ApiRateLimiter, CALLER_NAME, Caller, RatePermit, https_required};
+use super::guard::{ApiRateLimiter, Caller, RatePermit, https_required};
 use super::live::LiveHub;
 use super::policies;
 use super::program::Upgrades;
@@ -191,13 +191,14 @@ impl Context {
         })
     }
 
-    /// Proposes a command and waits until it is applied.
+    /// Proposes a command for a caller, adds it to the row of its request, and waits until it is applied.
     pub(super) async fn propose(
         &self,
+        caller: &Caller,
         idempotency_key: Option<String>,
         command: Command,
     ) -> Result<CommittedReply, Problem> {
-        let jobs = audit::record_proposal(&command);
+        let jobs = audit::record_proposal(&caller.audit, &command);
         if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
             policies::scan(self, spec).await?;
         }
@@ -218,16 +219,19 @@ impl Context {
             request
         };
         if !state.sources().is_empty() && request.command.may_cause_drift() {
-            request.by = CALLER_NAME.try_with(String::clone).ok();
+            request.by = Some(caller.name().to_owned());
         }
-        let span = CommitSpan::start(self, &mut request, state.format());
+        let span = caller
+            .trace
+            .as_ref()
+            .map(|trace| CommitSpan::start(self, trace, &mut request, state.format()));
         drop(state);
         let committed = self.consensus.propose(request).await;
         if let Some(span) = span {
             span.finish(self, &committed);
         }
         let committed = committed?;
-        audit::record_commit(jobs, &committed);
+        audit::record_commit(&caller.audit, jobs, &committed);
         Ok(committed)
     }
 
@@ -249,10 +253,11 @@ impl Context {
     /// Proposes a change of access control.
     pub(super) async fn change_access(
         &self,
+        caller: &Caller,
         idempotency_key: Option<String>,
         change: AccessChange,
     ) -> Result<CommittedReply, Problem> {
-        self.propose(idempotency_key, Command::ChangeAccess(Box::new(change))).await
+        self.propose(caller, idempotency_key, Command::ChangeAccess(Box::new(change))).await
     }
 
     /// Waits until all streams have ended.
@@ -262,8 +267,8 @@ impl Context {
     }
 
     /// Reserves a slot for a stream; fails if too many are open.
-    pub(super) fn stream_slot(&self) -> Result<StreamSlot, Problem> {
-        let held = self.rates.stream()?;
+    pub(super) fn stream_slot(&self, caller: &Caller) -> Result<StreamSlot, Problem> {
+        let held = caller.is_counted.then(|| self.rates.stream(caller.name())).transpose()?;
         let Ok(permit) = self.streams.clone().try_acquire_owned() else {
             return Err(Problem::unavailable(
                 "too_many_streams",
@@ -282,7 +287,7 @@ impl Context {
 pub(super) struct StreamSlot {
     metrics: Metrics,
     _permit: OwnedSemaphorePermit,
-    _rate_permit: RatePermit,
+    _rate_permit: Option<RatePermit>,
 }
 
 impl Drop for StreamSlot {

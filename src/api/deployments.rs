@@ -109,11 +109,12 @@ async fn read_row(
 
 async fn write(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     deployment: DeploymentId,
     command: Command,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
-    context.propose(key, command).await?;
+    context.propose(caller, key, command).await?;
     read_row(context, deployment, ConsistencyChoice::Linearizable).await
 }
 
@@ -127,11 +128,12 @@ async fn write(
 )]
 pub(super) async fn promote_deployment(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
-    write(&context, key, deployment, Command::PromoteDeployment { deployment }).await
+    write(&context, &caller, key, deployment, Command::PromoteDeployment { deployment }).await
 }
 
 /// Pauses a deployment: replacements in progress finish, and no further replica is replaced.
@@ -142,12 +144,13 @@ pub(super) async fn promote_deployment(
 )]
 pub(super) async fn pause_deployment(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
     let command = Command::PauseDeployment { deployment, paused: true };
-    write(&context, key, deployment, command).await
+    write(&context, &caller, key, deployment, command).await
 }
 
 /// Resumes a paused deployment, or ends a manual pause among its steps. Its deadline starts again.
@@ -158,12 +161,13 @@ pub(super) async fn pause_deployment(
 )]
 pub(super) async fn resume_deployment(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
     let command = Command::PauseDeployment { deployment, paused: false };
-    write(&context, key, deployment, command).await
+    write(&context, &caller, key, deployment, command).await
 }
 
 /// Aborts a deployment. The job reverts to the last healthy version; with `{"revert": false}` all
@@ -190,7 +194,7 @@ pub(super) async fn abort_deployment(
     }
     let reason = context.consensus.views().borrow().state.stored_reason(Reason::Aborted);
     let command = Command::FailDeployment { deployment, reason, revert: ask.revert };
-    write(&context, key, deployment, command).await
+    write(&context, &caller, key, deployment, command).await
 }
 
 /// Rolls a job back: submits an earlier version again, as a new version with its own deployment.
@@ -219,7 +223,7 @@ pub(super) async fn rollback_job(
         }
     }
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
-    job_changed_reply(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
 }
 
 /// Restarts a job: a deployment replaces all replicas with new ones of the same version. A stopped
@@ -231,10 +235,14 @@ pub(super) async fn rollback_job(
 )]
 pub(super) async fn restart_job(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    job_changed_reply(job.clone(), context.propose(key, Command::RestartJob { job }).await?.reply)
+    job_changed_reply(
+        job.clone(),
+        context.propose(&caller, key, Command::RestartJob { job }).await?.reply,
+    )
 }

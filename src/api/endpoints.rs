@@ -22,6 +22,7 @@ use super::permissions::{Route, route};
 use super::sse::{KEEP_ALIVE_INTERVAL, error_event, event};
 use super::view::endpoint::{Endpoint, Endpoints};
 use super::view::query::ReadEndpoints;
+use crate::api::guard::Caller;
 use crate::consensus::{Consensus, View};
 use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS};
 use crate::model::name::{JobId, JobName, PortName};
@@ -46,13 +47,14 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_endpoints, Read, Job, Project)
 )]
 pub(super) async fn read_endpoints(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadEndpoints>,
 ) -> Result<Response, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let port = query.port.as_deref().map(str::parse::<PortName>).transpose();
     let port = port.map_err(|error| Problem::invalid(format!("?port=: {error}")))?;
-    let slot = query.follow.then(|| context.stream_slot()).transpose()?;
+    let slot = query.follow.then(|| context.stream_slot(&caller)).transpose()?;
     // Subscribed before the first list is read, so that no later one is missed.
     let views = context.consensus.event_views();
     let view = context.view(query.consistency).await?;

@@ -29,6 +29,7 @@ use super::view::event::{EventPage, EventRow};
 use super::view::query::EventsQuery;
 use super::view::time::Time;
 use super::work_queues::panicked;
+use crate::api::guard::Caller;
 use crate::consensus::View;
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
@@ -56,6 +57,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 )]
 pub(super) async fn events(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<EventsQuery>,
     listed: ProjectScope,
     headers: HeaderMap,
@@ -105,7 +107,7 @@ pub(super) async fn events(
     if let Some((name, _)) = of_pages.iter().find(|(_, is_set)| *is_set) {
         return Err(Problem::bad_request(format!("?{name}= requires ?follow=false")));
     }
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let views = context.consensus.event_views();
     if let Some(since) = since
         && since > views.borrow().state.last_event()

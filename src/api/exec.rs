@@ -12,7 +12,6 @@ use serde_json::json;
 
 use super::admission::check_command;
 use super::agents::check_release;
-use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{PathParam, check_known, names, pairs};
@@ -105,7 +104,7 @@ pub(super) async fn check_options(
     let variables = query.env.iter().filter_map(|text| text.split_once('='));
     let variables: BTreeMap<String, String> =
         variables.map(|(name, value)| (name.into(), value.into())).collect();
-    audit::describe(json!({ "env": variables.keys().collect::<Vec<_>>() }));
+    caller.audit.describe(json!({ "env": variables.keys().collect::<Vec<_>>() }));
     let node = state.node(&alloc.node).ok_or_else(|| Problem::not_found("node", &alloc.node))?;
     check_release(node, "--new, --env, --user and --workdir")?;
     let job = state.spec_of(alloc).ok_or_else(|| Problem::not_found("job", &alloc.job))?.clone();
@@ -156,7 +155,7 @@ pub(super) async fn exec(
         return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
     }
     let task = task_of(&view.state, alloc, query.task.as_deref())?;
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let kind = if query.env.is_empty() && query.user.is_none() && query.workdir.is_none() {
         request_of(query).exec.map(Kind::Exec)
     } else {

@@ -15,6 +15,7 @@ use super::permissions::{Route, route};
 use super::view::files::FileStatus;
 use super::view::query::{ReadFiles, WriteFiles};
 use super::view::time::Time;
+use crate::api::guard::Caller;
 use crate::limits::{API_BODY_DRAIN_BYTES, FILE_PATH_BYTES_MAX, SESSION_CHUNK_BYTES};
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
@@ -77,11 +78,12 @@ fn interrupted_problem() -> Problem {
 )]
 pub(super) async fn read_files(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<ReadFiles>,
 ) -> Result<Response, Problem> {
     let action = if query.look { FilesAction::Look } else { FilesAction::Read };
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let mut session = open(&context, id, query.path, query.task.as_deref(), action).await?;
     match next(&mut session).await? {
         Frame::File(info) => Ok(Json(status(info)).into_response()),
@@ -139,6 +141,7 @@ pub(super) fn stream(
 )]
 pub(super) async fn write_files(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<WriteFiles>,
     headers: HeaderMap,
@@ -148,7 +151,7 @@ pub(super) async fn write_files(
     if media_type.as_deref() != Some(TAR) {
         return Err(unsupported_media_type(media_type.as_deref(), TAR));
     }
-    let _slot = context.stream_slot()?;
+    let _slot = context.stream_slot(&caller)?;
     let task = query.task.as_deref();
     let mut session = open(&context, id, query.path, task, FilesAction::Write).await?;
     let Frame::Opened(_) = next(&mut session).await? else {

@@ -10,6 +10,7 @@ use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::Forward;
+use crate::api::guard::Caller;
 use crate::model::name::{AllocId, PortName};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
@@ -27,6 +28,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation).aud
 )]
 pub(super) async fn forward(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<Forward>,
     upgrade: Upgrade,
@@ -53,7 +55,7 @@ pub(super) async fn forward(
         Some(task) => super::exec::task_of(&view.state, alloc, Some(task))?,
         None => String::new(),
     };
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let request = SessionRequest {
         node: alloc.node.to_string(),
         alloc: id.0,

@@ -20,6 +20,7 @@ use super::view::job::{JobChanged, JobRow, JobStatus, JobVersionRow, ScaleReques
 use super::view::query::{
     ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, StopJob, WriteHeaders,
 };
+use crate::api::guard::Caller;
 use crate::jobfile::writer;
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
@@ -169,6 +170,7 @@ pub(super) async fn list_job_versions(
 )]
 pub(super) async fn scale_job(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
@@ -183,7 +185,7 @@ pub(super) async fn scale_job(
         }
         None => Command::ScaleJob { job: job.clone(), replicas: ask.replicas },
     };
-    job_changed_reply(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
 }
 
 /// Resumes the autoscaling of a pinned service.
@@ -194,13 +196,14 @@ pub(super) async fn scale_job(
 )]
 pub(super) async fn unpin_job(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<axum::Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::from(ScalingChange { job: job.clone(), action: ScalingAction::Unpin });
-    job_changed_reply(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
 }
 
 impl AuditDetails for ScalingChange {
@@ -222,13 +225,14 @@ impl AuditDetails for ScalingChange {
 )]
 pub(super) async fn stop_job(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<StopJob>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<axum::Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::StopJob { job: job.clone(), purge: query.purge };
-    job_changed_reply(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
 }
 
 /// The response to a command that creates a version of a job.

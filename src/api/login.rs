@@ -164,10 +164,11 @@ impl Login {
     /// The command was refused, or its outcome is unknown.
     pub async fn propose(&self, what: &str, command: Command) -> Result<CommittedReply, Problem> {
         let context = self.context.clone();
+        let caller = self.caller.clone();
         let row = context.audit.as_ref().map(|log| self.row(log, what, None));
         let task = tokio::spawn(async move {
             let details = details::of(&command);
-            let result = context.propose(None, command).await;
+            let result = context.propose(&caller, None, command).await;
             if let (Some(log), Some(mut row)) = (&context.audit, row) {
                 if let Value::Object(fields) = details {
                     row.details.extend(fields.into_iter().filter(|(_, value)| !value.is_null()));

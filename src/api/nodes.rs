@@ -82,13 +82,14 @@ pub(super) async fn read_node(
 )]
 pub(super) async fn set_eligibility(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<EligibilityRequest>,
 ) -> Result<Indexed<NodeRow>, Problem> {
     let command = Command::SetEligibility { node: node.clone(), eligible: ask.eligible };
-    context.propose(key, command).await?;
+    context.propose(&caller, key, command).await?;
     after_change(&context, &node).await
 }
 
@@ -101,6 +102,7 @@ pub(super) async fn set_eligibility(
 )]
 pub(super) async fn drain_node(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
@@ -109,7 +111,7 @@ pub(super) async fn drain_node(
     let deadline = ask.deadline.as_deref().map(str::parse::<Millis>).transpose();
     let deadline = deadline.map_err(|error| Problem::invalid(format!("deadline: {error}")))?;
     let command = Command::DrainNode { node: node.clone(), deadline };
-    context.propose(key, command).await?;
+    context.propose(&caller, key, command).await?;
     after_change(&context, &node).await
 }
 
@@ -129,7 +131,7 @@ pub(super) async fn revoke_node(
 ) -> Result<StatusCode, Problem> {
     context.require_secure(&caller)?;
     let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
-    context.change_access(key, AccessChange::Revoke { member }).await?;
+    context.change_access(&caller, key, AccessChange::Revoke { member }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -147,10 +149,11 @@ async fn after_change(context: &Context, name: &NodeName) -> Result<Indexed<Node
 )]
 pub(super) async fn remove_node(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.propose(key, Command::RemoveNode { node }).await?;
+    context.propose(&caller, key, Command::RemoveNode { node }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -11,7 +11,6 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use serde_json::json;
 
-use super::audit;
 use super::context::{Context, blocking, project};
 use super::error::Problem;
 use super::exec::{check_options, parse, request_of, task_of};
@@ -83,9 +82,9 @@ pub(super) async fn exec_new(
         blocking(&context, move || state.check_job(&spec)).await??;
     }
     check_options(&context, &caller, &state, (&alloc, &task), &query).await?;
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let taken: BTreeSet<_> = spec.options.secrets.names().collect();
-    audit::describe(json!({ "node": alloc.node, "secrets": taken }));
+    caller.audit.describe(json!({ "node": alloc.node, "secrets": taken }));
     let mut secrets = Vec::new();
     for name in taken {
         let secret = SecretId { project: id.project.clone(), name: name.clone() };

@@ -85,6 +85,7 @@ pub(super) async fn list_policies(
 )]
 pub(super) async fn put_policies(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<PolicyQuery>,
     IdempotencyKey(key): IdempotencyKey,
     file: JobFileBody,
@@ -92,7 +93,7 @@ pub(super) async fn put_policies(
     let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let items = policies.iter().map(PolicyRow::from).collect();
     let put = PolicyChange::Put(policies.into_iter().map(Arc::new).collect());
-    context.propose(key, Command::ChangeRules(Box::new(put))).await?;
+    context.propose(&caller, key, Command::ChangeRules(Box::new(put))).await?;
     Ok(Json(Page { items, next_cursor: None }))
 }
 
@@ -104,12 +105,13 @@ pub(super) async fn put_policies(
 )]
 pub(super) async fn remove_policy(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<PolicyName>,
     Params(query): Params<PolicyQuery>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let remove = PolicyChange::Remove((only_project(query.project.as_deref())?, name));
-    context.propose(key, Command::ChangeRules(Box::new(remove))).await?;
+    context.propose(&caller, key, Command::ChangeRules(Box::new(remove))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

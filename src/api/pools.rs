@@ -200,7 +200,7 @@ pub(super) async fn put_pool(
             *value = duration(field, &text, Millis::from_secs(min))?;
         }
     }
-    context.propose(None, PoolChange::Put(spec).into()).await?;
+    context.propose(&caller, None, PoolChange::Put(spec).into()).await?;
     let view = context.newest().await?;
     let pool = view.state.pools().get(&name).ok_or_else(|| Problem::not_found("pool", &name))?;
     Ok(Indexed(view.applied_index, row(pool)))
@@ -214,11 +214,12 @@ pub(super) async fn put_pool(
 )]
 pub(super) async fn remove_pool(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<PoolName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.propose(key, PoolChange::Remove(name).into()).await?;
+    context.propose(&caller, key, PoolChange::Remove(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

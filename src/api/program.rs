@@ -16,7 +16,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 
-use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{
@@ -165,7 +164,7 @@ pub(super) async fn receive_program(
         let _ = tokio::fs::remove_file(&part).await;
     }
     let received = received?;
-    audit::describe(json!({ "version": received.version, "sha256": received.sha256 }));
+    caller.audit.describe(json!({ "version": received.version, "sha256": received.sha256 }));
     Ok(Json(received))
 }
 
@@ -226,7 +225,7 @@ pub(super) async fn start_program(
     JsonBody(ask): JsonBody<StartProgram>,
 ) -> Result<StatusCode, Problem> {
     let upgrades = authorize_upgrade(&context, &caller)?;
-    audit::describe(json!({ "sha256": ask.sha256 }));
+    caller.audit.describe(json!({ "sha256": ask.sha256 }));
     let busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     if sha256(&context, upgrades.programs.next()).await?.ok() != Some(ask.sha256) {
         return Err(conflict("sha256: this server has not received that program; send it first"));

@@ -149,7 +149,7 @@ pub(super) async fn add_certificate(
     let warnings = hidden_names(state.certificates(), &certificate, now);
     let answer = CertificateRow { warnings, ..row(&certificate, now) };
     let change = CertificateChange::Put(certificate);
-    context.propose(key, Command::ChangeCertificates(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(Json(answer))
 }
 
@@ -161,12 +161,13 @@ pub(super) async fn add_certificate(
 )]
 pub(super) async fn remove_certificate(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(host): PathParam<HostPattern>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let change = CertificateChange::Remove(host);
-    context.propose(key, Command::ChangeCertificates(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -177,6 +178,7 @@ pub(super) async fn remove_certificate(
 )]
 pub(super) async fn retry_certificates(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<RetryOrders>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<RetriedOrders>, Problem> {
@@ -203,7 +205,7 @@ pub(super) async fn retry_certificates(
     }
     let hosts = names.iter().map(ToString::to_string).collect();
     let change = CertificateChange::ClearFailures(host);
-    context.propose(key, Command::ChangeCertificates(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(Json(RetriedOrders { hosts }))
 }
 

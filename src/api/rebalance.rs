@@ -3,13 +3,13 @@
 use axum::extract::State;
 use serde_json::json;
 
-use super::audit;
 use super::context::{Context, Indexed};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
 use super::permissions::{Route, route};
 use super::view::rebalance::{MoveRow, RebalanceReply, RebalanceRequest};
 use super::work_queues;
+use crate::api::guard::Caller;
 use crate::limits::REBALANCE_MOVES_MAX;
 use crate::planner::rebalance::{MoveProposal, propose};
 use crate::state::Command;
@@ -28,6 +28,7 @@ const DEFAULT_MOVES: u32 = 10;
 )]
 pub(super) async fn rebalance(
     State(context): State<Context>,
+    caller: Caller,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<RebalanceRequest>,
@@ -38,7 +39,7 @@ pub(super) async fn rebalance(
             "max_moves is {max_moves}; must be at most {REBALANCE_MOVES_MAX}"
         )));
     }
-    audit::describe(json!({ "dry_run": ask.dry_run }));
+    caller.audit.describe(json!({ "dry_run": ask.dry_run }));
     let view = context.newest().await?;
     let (now, mut index) = (context.clock.now(), view.applied_index);
     let timeout = ("the search for moves", "ask for fewer moves");
@@ -46,7 +47,7 @@ pub(super) async fn rebalance(
     let proposals = work_queues::read(&context.work.dry_runs, timeout, search).await?;
     if !ask.dry_run && !proposals.is_empty() {
         let moves = proposals.iter().map(Into::into).collect();
-        index = context.propose(None, Command::MoveAllocs { moves }).await?.index;
+        index = context.propose(&caller, None, Command::MoveAllocs { moves }).await?.index;
     }
     let moves = proposals.into_iter().map(row).collect();
     Ok(Indexed(index, RebalanceReply { dry_run: ask.dry_run, moves }))

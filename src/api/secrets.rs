@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::access::tokens::NO_STORE;
-use super::audit;
 use super::audit::details::{AuditDetails, flag, snapshot, with};
 use super::context::{Context, Indexed, project};
 use super::error::Problem;
@@ -142,7 +141,7 @@ pub(super) async fn write_secret(
     let value = body_within(body, SECRET_BYTES_MAX).await?;
     let id = SecretId { project: project(query.project.as_deref())?, name };
     check_exists(&context, &caller, &id.project).await?;
-    audit::describe(json!({ "project": id.project, "secret": id.name.as_str() }));
+    caller.audit.describe(json!({ "project": id.project, "secret": id.name.as_str() }));
     let before = context.consensus.views().borrow().state.clone();
     if let Some((_, job)) =
         before.users_of(&id).find(|(_, job)| job.password_secrets().any(|name| *name == id.name))
@@ -150,7 +149,7 @@ pub(super) async fn write_secret(
         check_password_file(&id, &value, job)?;
     }
     let written = context.vault.put(&id, &value, caller.name()).await?;
-    audit::describe(json!({ "version": written.version, "changed": written.changed }));
+    caller.audit.describe(json!({ "version": written.version, "changed": written.changed }));
     let (mut restarted, mut signalled) = (Vec::new(), Vec::new());
     let state = context.consensus.views().borrow().state.clone();
     for (job, spec) in state.users_of(&id).filter(|_| written.changed) {
@@ -202,12 +201,13 @@ pub(super) async fn check_password_files(
 )]
 pub(super) async fn remove_secret(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let id = SecretId { project: project(query.project.as_deref())?, name };
-    context.propose(key, SecretChange::Remove { id }.into()).await?;
+    context.propose(&caller, key, SecretChange::Remove { id }.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -218,14 +218,15 @@ pub(super) async fn remove_secret(
 )]
 pub(super) async fn rekey(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<Rekey>,
     NoIdempotencyKey: NoIdempotencyKey,
 ) -> Result<Json<Rekeyed>, Problem> {
     let (key, versions) = context.vault.rekey(query.without_keyring).await?;
     let (key, versions) = (key_name(&key), versions as u64);
-    audit::describe(
-        json!({ "key": key, "without_keyring": query.without_keyring.then_some(true) }),
-    );
+    caller
+        .audit
+        .describe(json!({ "key": key, "without_keyring": query.without_keyring.then_some(true) }));
     Ok(Json(Rekeyed { key, versions, lost: lost(&context) }))
 }
 

@@ -5,7 +5,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::json;
 
-use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, PathParam};
@@ -95,6 +94,7 @@ pub(super) async fn list_controller_errors(
 )]
 pub(super) async fn remove_server(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<ServerName>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
@@ -110,7 +110,7 @@ pub(super) async fn remove_server(
         Err(unknown) => return Err(unknown),
     }
     if is_secure {
-        let revoked = context.change_access(None, AccessChange::Revoke { member }).await;
+        let revoked = context.change_access(&caller, None, AccessChange::Revoke { member }).await;
         revoked.map_err(|problem| {
             let detail = format!(
                 "server {name} was removed, but its certificate is still valid: {}; run the command \
@@ -139,17 +139,18 @@ async fn check_exists(context: &Context, name: &ServerName) -> Result<(), Proble
 )]
 pub(super) async fn transfer_leadership(
     State(context): State<Context>,
+    caller: Caller,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<TransferRequest>,
 ) -> Result<Json<TransferReply>, Problem> {
-    audit::describe(json!({ "to": ask.to }));
+    caller.audit.describe(json!({ "to": ask.to }));
     if let Some(to) = &ask.to {
         let to = to.parse().map_err(|error| Problem::invalid(format!("to: {error}")))?;
         check_exists(&context, &to).await?;
     }
     let leader = context.consensus.transfer_leadership(ask.to.as_deref()).await?;
-    audit::describe(json!({ "to": leader }));
+    caller.audit.describe(json!({ "to": leader }));
     Ok(Json(TransferReply { leader }))
 }
 

@@ -47,6 +47,7 @@ const BYTES: &str = "application/octet-stream";
 )]
 pub(super) async fn save_snapshot(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<SaveSnapshot>,
 ) -> Result<Response, Problem> {
     let view = context.view(query.consistency).await?;
@@ -58,7 +59,7 @@ pub(super) async fn save_snapshot(
         }
         None => (*view.state).clone(),
     };
-    let slot = (context.stream_slot()?, context.work.download().await?);
+    let slot = (context.stream_slot(&caller)?, context.work.download().await?);
     let consensus = context.consensus.clone();
     let body = from_writer(move |out| {
         let _slot = slot;
@@ -112,8 +113,14 @@ pub(super) async fn restore_snapshot(
         let _ = to_bytes(body, API_BODY_BYTES_MAX).await;
         return Err(problem);
     }
-    let mut upload =
-        SnapshotUpload { context, buffer: Vec::new(), sent: 0, sum: Xxh3::new(), done: false };
+    let mut upload = SnapshotUpload {
+        context,
+        caller,
+        buffer: Vec::new(),
+        sent: 0,
+        sum: Xxh3::new(),
+        done: false,
+    };
     let outcome = upload.run(body, only, &query).await;
     if outcome.is_err() {
         // Before the response, so that a retry does not find leftovers.
@@ -141,6 +148,7 @@ async fn add_keys(context: &Context, headers: &HeaderMap) -> Result<(), Problem>
 /// The upload of a snapshot into the log.
 struct SnapshotUpload {
     context: Context,
+    caller: Caller,
     /// Received and not yet proposed; the last bytes may be the trailer.
     buffer: Vec<u8>,
     sent: u64,
@@ -149,10 +157,10 @@ struct SnapshotUpload {
     done: bool,
 }
 
-async fn delete_chunks(context: Context) {
+async fn delete_chunks(context: Context, caller: Caller) {
     // A first chunk replaces all others. If this fails, the next restore does the same.
     let command = Command::RestoreChunk { offset: 0, bytes: Vec::new() };
-    if let Err(problem) = context.propose(None, command).await {
+    if let Err(problem) = context.propose(&caller, None, command).await {
         tracing::info!(
             why = problem.detail,
             "can't delete the chunks of an incomplete snapshot upload"
@@ -164,7 +172,7 @@ async fn delete_chunks(context: Context) {
 impl Drop for SnapshotUpload {
     fn drop(&mut self) {
         if !self.done && self.sent > 0 {
-            tokio::spawn(delete_chunks(self.context.clone()));
+            tokio::spawn(delete_chunks(self.context.clone(), self.caller.clone()));
         }
     }
 }
@@ -190,7 +198,7 @@ impl SnapshotUpload {
     async fn discard(&mut self) {
         self.done = true;
         if self.sent > 0 {
-            delete_chunks(self.context.clone()).await;
+            delete_chunks(self.context.clone(), self.caller.clone()).await;
         }
     }
 
@@ -212,7 +220,7 @@ impl SnapshotUpload {
         let bytes = std::mem::replace(&mut self.buffer, rest);
         self.sum.update(&bytes);
         let command = Command::RestoreChunk { offset: self.sent, bytes };
-        let proposed = self.context.propose(None, command).await;
+        let proposed = self.context.propose(&self.caller, None, command).await;
         if let Err(problem) = &proposed
             && problem.status == StatusCode::CONFLICT
         {
@@ -262,7 +270,7 @@ impl SnapshotUpload {
             }
             None => Command::RestoreCommit { length, checksum, keep_zk },
         };
-        let committed = self.context.propose(None, command).await?;
+        let committed = self.context.propose(&self.caller, None, command).await?;
         fault::point(Point::Restored);
         self.done = true;
         let (bytes, index) = (self.sent + TRAILER_BYTES as u64, committed.index);

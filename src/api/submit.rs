@@ -203,7 +203,7 @@ pub(super) async fn submit_jobs(
         let spec = Arc::new(images[i].applied_to(to_stored_format(&context, spec).await?));
         let key = key.as_ref().map(|key| if several { key_of_part(key, i) } else { key.clone() });
         let command = Command::SubmitJob { spec: spec.clone(), if_version: query.if_version };
-        let outcome = context.propose(key, command).await.map_err(|mut problem| {
+        let outcome = context.propose(&caller, key, command).await.map_err(|mut problem| {
             let done: Vec<&str> =
                 submitted.iter().map(|(_, job): &(_, SubmittedJob)| job.job.as_str()).collect();
             if !done.is_empty() {

@@ -10,6 +10,7 @@ use super::permissions::{Route, route};
 use super::servers;
 use super::view::next_step::NextStep;
 use super::view::server::{ServerRow, SetTimeReply, TimeStatus, TimeWarning};
+use crate::api::guard::Caller;
 use crate::auth::identity::authority_warning;
 use crate::consensus::ProposeError;
 use crate::limits::CLOCK_DIFFERENCE_MS;
@@ -119,6 +120,7 @@ pub(super) async fn read_time(
 )]
 pub(super) async fn set_time(
     State(context): State<Context>,
+    caller: Caller,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
 ) -> Result<Json<SetTimeReply>, Problem> {
@@ -132,7 +134,9 @@ pub(super) async fn set_time(
     }
     let moved_ms = correction(&servers).map_err(conflict)?;
     if moved_ms != 0 {
-        context.propose(None, Command::SetTime { from, to: from.shifted(moved_ms) }).await?;
+        context
+            .propose(&caller, None, Command::SetTime { from, to: from.shifted(moved_ms) })
+            .await?;
         // This server may not have applied it yet.
         context.newest().await?;
         tracing::warn!("cluster time was {} the clocks, and was set", ahead_or_behind(-moved_ms));

@@ -15,9 +15,11 @@ use crate::model::trace::SpanContext;
 use crate::server::TraceSpan;
 use crate::state::format::THIRD;
 
-tokio::task_local! {
-    /// The span of the current request, and whether it has proposed a command.
-    static CURRENT: (SpanContext, Arc<AtomicBool>);
+/// The span of a request, and whether the request has proposed a command.
+#[derive(Debug, Clone)]
+pub(crate) struct RequestTrace {
+    pub(crate) span: SpanContext,
+    pub(crate) has_proposed: Arc<AtomicBool>,
 }
 
 /// Recorded when it is dropped, so that spans have their parent also if the client disconnects.
@@ -69,7 +71,7 @@ pub(super) fn with_spans(router: axum::Router, context: &Context) -> axum::Route
     router.layer(axum::middleware::from_fn_with_state(context.clone(), trace))
 }
 
-async fn trace(State(context): State<Context>, request: Request, next: Next) -> Response {
+async fn trace(State(context): State<Context>, mut request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let route = request.extensions().get::<MatchedPath>().cloned();
     let Some(route) = route.filter(|_| !method.is_safe()) else { return next.run(request).await };
@@ -87,10 +89,10 @@ async fn trace(State(context): State<Context>, request: Request, next: Next) -> 
         },
     };
     let (start, has_proposed) = (context.consensus.state_time(), Arc::new(AtomicBool::new(false)));
-    let current = (own, has_proposed.clone());
+    request.extensions_mut().insert(RequestTrace { span: own, has_proposed: has_proposed.clone() });
     let mut span =
         RequestSpan { context, own, parent, method, route, start, has_proposed, status: None };
-    let response = CURRENT.scope(current, next.run(request)).await;
+    let response = next.run(request).await;
     span.finish(response.status());
     response
 }
@@ -103,20 +105,17 @@ pub(super) struct CommitSpan {
 }
 
 impl CommitSpan {
-    /// Adds the current span to a proposal, if a cluster of `format` can store it.
+    /// Adds the span of a request to a proposal, if a cluster of `format` can store it.
     pub(super) fn start(
         context: &Context,
+        trace: &RequestTrace,
         request: &mut crate::state::Request,
         format: u32,
-    ) -> Option<Self> {
-        let (parent, has_proposed) = CURRENT.try_with(Clone::clone).ok()?;
-        has_proposed.store(true, Ordering::Relaxed);
+    ) -> Self {
+        let parent = trace.span;
+        trace.has_proposed.store(true, Ordering::Relaxed);
         request.trace = (format >= THIRD).then_some(parent);
-        Some(Self {
-            parent,
-            command: request.command.as_str(),
-            start: context.consensus.state_time(),
-        })
+        Self { parent, command: request.command.as_str(), start: context.consensus.state_time() }
     }
 
     pub(super) fn finish(self, context: &Context, result: &Result<CommittedReply, ProposeError>) {

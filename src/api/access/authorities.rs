@@ -62,7 +62,7 @@ pub(crate) async fn rotate_authority(
     let until = context.consensus.state_time() + keep;
     let reply = row(&authority);
     let change = AccessChange::RotateAuthority { authority, after: old.created_at, until };
-    context.change_access(key, change).await?;
+    context.change_access(&caller, key, change).await?;
     Ok(Json(reply))
 }
 

@@ -82,7 +82,9 @@ pub(crate) async fn finish_device_login(
         {
             DevicePollResult::Pending => pending(false, None),
             DevicePollResult::SlowDown(interval) => pending(true, interval),
-            DevicePollResult::Confirmed(tokens) => attempt.finish(client, &tokens, None).await,
+            DevicePollResult::Confirmed(tokens) => {
+                attempt.finish(&caller, client, &tokens, None).await
+            }
         }
     };
     attempt.count_failure(answer.await).await

@@ -102,7 +102,7 @@ pub(crate) async fn put_issuer(
     let (changed_at, changed_by) = (context.consensus.state_time(), caller.name().to_owned());
     let issuer = Issuer { name, proof, changed_at, changed_by };
     let row = issuer_row(&issuer);
-    context.propose(None, RoleChange::PutIssuer(issuer).into()).await?;
+    context.propose(&caller, None, RoleChange::PutIssuer(issuer).into()).await?;
     Ok(Json(row))
 }
 
@@ -120,7 +120,7 @@ pub(crate) async fn remove_issuer(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     context.require_secure(&caller)?;
-    context.propose(key, RoleChange::RemoveIssuer(name).into()).await?;
+    context.propose(&caller, key, RoleChange::RemoveIssuer(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

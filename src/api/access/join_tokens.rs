@@ -64,6 +64,6 @@ pub(crate) async fn create_join_token(
         servers: context.consensus.server_addrs(),
     };
     let change = AccessChange::CreateJoinToken { token, rotate: ask.rotate };
-    context.change_access(key, change).await?;
+    context.change_access(&caller, key, change).await?;
     Ok((StatusCode::CREATED, NO_STORE, Json(reply)).into_response())
 }

@@ -13,7 +13,6 @@ use axum::response::{IntoResponse, Response};
 use zeroize::Zeroizing;
 
 use super::tokens::{NO_STORE, row};
-use crate::api::audit;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, pairs_of};
@@ -126,7 +125,7 @@ pub(crate) async fn finish_login(
             LoginError::Unreachable(why) => attempt.failed(&why),
             other => attempt.problem(other),
         })?;
-        attempt.finish(client, &tokens, Some(&ticket.nonce())).await
+        attempt.finish(&caller, client, &tokens, Some(&ticket.nonce())).await
     };
     attempt.count_failure(answer.await).await
 }
@@ -267,6 +266,7 @@ impl<'c> LoginAttempt<'c> {
     /// nonce.
     pub(super) async fn finish(
         &self,
+        caller: &Caller,
         client: OidcClient<'_>,
         tokens: &LoginTokens,
         nonce: Option<&str>,
@@ -277,7 +277,7 @@ impl<'c> LoginAttempt<'c> {
         let user = claims.user(&issuer.name, provider);
         let mut user = user.map_err(|why| self.failed(&format!("{remark}its ID token {why}")))?;
         let who = TokenHolder::User(user.clone()).subject().to_string();
-        audit::set_login_user(who.clone());
+        caller.audit.set_login_user(who.clone());
         let forbidden = |detail| Problem::new(StatusCode::FORBIDDEN, "forbidden", detail);
         let state = context.newest().await?.state;
         let (roles, all) = (state.roles(), user.clone());
@@ -313,7 +313,9 @@ impl<'c> LoginAttempt<'c> {
         let warning = (all.groups.is_empty() && (is_left_out || unused.is_some()))
             .then(|| format!("the login has no groups: {remark}{groups}"));
         let created = TokenCreated { token: row(&token, &state, now), secret: Some(secret) };
-        context.change_access(None, AccessChange::CreateToken { token, replace: false }).await?;
+        context
+            .change_access(caller, None, AccessChange::CreateToken { token, replace: false })
+            .await?;
         Ok((StatusCode::CREATED, NO_STORE, Json(LoginFinished { created, warning }))
             .into_response())
     }
@@ -366,7 +368,7 @@ pub(crate) async fn end_login(
         |token: &&Arc<ApiToken>| token.holder.is_some() && token.digest != Digest::default();
     if let Some(token) = caller.token()?.filter(is_login) {
         let name = token.name.clone();
-        context.change_access(None, AccessChange::RevokeToken { name }).await?;
+        context.change_access(&caller, None, AccessChange::RevokeToken { name }).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -92,7 +92,7 @@ pub(crate) async fn put_role(
     caller.needs_rules(&rules, None, &format!("role {name} would have more than its author"))?;
     let (rules, changed_by) = (rules.into_iter().collect(), caller.name().to_owned());
     let role = CustomRole { name, rules, changed_at: Default::default(), changed_by };
-    context.propose(key, RoleChange::Put(role).into()).await?;
+    context.propose(&caller, key, RoleChange::Put(role).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -110,7 +110,7 @@ pub(crate) async fn remove_role(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     context.require_secure(&caller)?;
-    context.propose(key, RoleChange::Remove(name).into()).await?;
+    context.propose(&caller, key, RoleChange::Remove(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -160,7 +160,7 @@ pub(crate) async fn bind_role(
         &format!("{subject} would be {role}"),
     )?;
     let row = BindingRow { subject: subject.to_string(), ..ask };
-    context.propose(key, RoleChange::Bind(granted.binding).into()).await?;
+    context.propose(&caller, key, RoleChange::Bind(granted.binding).into()).await?;
     Ok(Json(row))
 }
 
@@ -182,7 +182,7 @@ pub(crate) async fn unbind_role(
     context.require_secure(&caller)?;
     let binding = binding(&caller, name, &ask)?;
     let row = BindingRow { subject: binding.subject.to_string(), ..ask };
-    context.propose(key, RoleChange::Unbind(binding).into()).await?;
+    context.propose(&caller, key, RoleChange::Unbind(binding).into()).await?;
     Ok(Json(row))
 }
 

@@ -6,7 +6,6 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use crate::api::audit;
 use crate::api::audit::details::{AuditDetails, flag};
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
@@ -109,8 +108,10 @@ pub(crate) async fn create_token(
     token.digest = secret.as_deref().map(|secret| digest(secret.as_bytes())).unwrap_or_default();
     let reply = TokenCreated { token: row(&token, &state, now), secret };
     let bindings: Vec<_> = bound.iter().map(|granted| granted.binding.to_string()).collect();
-    audit::describe(json!({ "member_of": reply.token.member_of, "bindings": bindings }));
-    context.change_access(key, AccessChange::CreateToken { token, replace: false }).await?;
+    caller.audit.describe(json!({ "member_of": reply.token.member_of, "bindings": bindings }));
+    context
+        .change_access(&caller, key, AccessChange::CreateToken { token, replace: false })
+        .await?;
     Ok((StatusCode::CREATED, NO_STORE, Json(reply)).into_response())
 }
 
@@ -128,7 +129,7 @@ pub(crate) async fn revoke_token(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     context.require_secure(&caller)?;
-    context.change_access(key, AccessChange::RevokeToken { name }).await?;
+    context.change_access(&caller, key, AccessChange::RevokeToken { name }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

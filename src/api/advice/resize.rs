@@ -74,7 +74,7 @@ pub(super) async fn resize_job(
     let (spec, command) = prepare(&state, &id, &request)?;
     check_jobs(&caller, &state, Verb::Write, std::slice::from_ref(&*spec))?;
     state.secrets().check(&spec)?;
-    job_changed_reply(id, context.propose(key, command).await?.reply)
+    job_changed_reply(id, context.propose(&caller, key, command).await?.reply)
 }
 
 /// Builds on the version that the request names, so that a retry is the same command. Apply checks

@@ -106,7 +106,7 @@ pub(super) async fn put_rule_file(
         check_exists(&context, &caller, project).await?;
     }
     let file = Arc::new(body.rules(&context, (project, name)).await?);
-    context.propose(key, AlertChange::Put(file.clone()).into()).await?;
+    context.propose(&caller, key, AlertChange::Put(file.clone()).into()).await?;
     Ok(Json(describe(&context, file).await))
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn remove_rule_file(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let project = owner(&caller, WRITE, query.project.as_deref())?;
-    context.propose(key, AlertChange::Remove((project, name)).into()).await?;
+    context.propose(&caller, key, AlertChange::Remove((project, name)).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -197,7 +197,7 @@ pub(super) async fn enable_alert_rule(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let change = switch(&context, &caller, &query, name, true).await?;
-    context.propose(key, change.into()).await?;
+    context.propose(&caller, key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -215,7 +215,7 @@ pub(super) async fn disable_alert_rule(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let change = switch(&context, &caller, &query, name, false).await?;
-    context.propose(key, change.into()).await?;
+    context.propose(&caller, key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

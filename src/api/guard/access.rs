@@ -16,7 +16,6 @@ use axum::response::{IntoResponse, Response};
 use super::caller::{Caller, https_required};
 use super::origin::Origins;
 use super::project_scope::{ProjectScope, project_missing};
-use crate::api::audit;
 use crate::api::context::{Context, only_project};
 use crate::api::error::Problem;
 use crate::api::extract::pairs_of;
@@ -35,7 +34,9 @@ pub(crate) async fn check(
 ) -> Response {
     match admit(&context, &origins, &mut request).await {
         Ok(()) => {
-            audit::mark_allowed();
+            if let Some(caller) = request.extensions().get::<Caller>() {
+                caller.audit.mark_allowed();
+            }
             next.run(request).await
         }
         Err(problem) => {

@@ -9,7 +9,9 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 
+use crate::api::audit::AuditRecord;
 use crate::api::error::Problem;
+use crate::api::traces::RequestTrace;
 use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Verb};
 use crate::model::name::ProjectName;
 use crate::model::role::RoleRule;
@@ -36,6 +38,12 @@ pub(crate) struct Caller {
     pub(crate) granted: Vec<GrantedRole>,
     /// The refusal, if the caller or its address exceeds a rate limit.
     pub(crate) limited: Option<Problem>,
+    /// Whether the limits for each caller apply to it.
+    pub(crate) is_counted: bool,
+    /// Collects the row of its request.
+    pub(crate) audit: AuditRecord,
+    /// None unless its request is traced.
+    pub(crate) trace: Option<RequestTrace>,
     name: String,
 }
 
@@ -97,7 +105,24 @@ impl Caller {
             | CallerIdentity::Anonymous(_)
             | CallerIdentity::Unknown(_) => ANONYMOUS_TOKEN.into(),
         };
-        Self { from, identity, roles: None, granted: Vec::new(), limited: None, name }
+        Self {
+            from,
+            identity,
+            roles: None,
+            granted: Vec::new(),
+            limited: None,
+            is_counted: false,
+            audit: AuditRecord::default(),
+            trace: None,
+            name,
+        }
+    }
+
+    /// This caller as the sender of the request that came as `request`: for a credential that is in
+    /// the body, or was presented earlier.
+    pub(crate) fn taking_over(&self, request: &Self) -> Self {
+        request.audit.set_caller(&self.name);
+        Self { audit: request.audit.clone(), trace: request.trace.clone(), ..self.clone() }
     }
 
     /// The name of its token, or its subject; `everybody` without one. `unknown token` has two

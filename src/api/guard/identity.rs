@@ -13,11 +13,11 @@ use zeroize::Zeroizing;
 
 use super::caller::{AuthFailure, Caller, CallerIdentity, UNSPECIFIED_ADDR};
 use super::federated;
-use super::rate_limit::COUNTED;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::revocation::TrackedConnection;
 use crate::api::serve::ApiConnectionInfo;
+use crate::api::traces::RequestTrace;
 use crate::auth::client_certs::Chain;
 use crate::auth::jwt::Jwt;
 use crate::auth::sealed::JOB_TOKEN_PREFIX;
@@ -31,11 +31,6 @@ use crate::state::State as ClusterState;
 const TOKEN_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay of the response to a failed login beyond the limit.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
-
-tokio::task_local! {
-    /// The name of the current request's caller.
-    pub(crate) static CALLER_NAME: String;
-}
 
 /// The credential that a request presents.
 enum PresentedCredential {
@@ -108,7 +103,7 @@ pub(crate) async fn identify_secret(
         }
         _ => PresentedCredential::Known(CallerIdentity::Unchecked),
     };
-    caller(context, from, credential).await.0
+    caller(context, from, credential).await
 }
 
 /// The secret as bearer, as `token=SECRET` of DC/OS, or as the password of basic authentication; as
@@ -141,24 +136,18 @@ async fn with_caller(
         .extensions()
         .get::<ApiConnectionInfo>()
         .map_or(UNSPECIFIED_ADDR, |arrival| arrival.from);
-    let (caller, is_counted) = caller(context, from, credential).await;
+    let mut caller = caller(context, from, credential).await;
+    caller.trace = request.extensions().get::<RequestTrace>().cloned();
     if let (CallerIdentity::Token(token), Some(line)) =
         (&caller.identity, request.extensions().get::<Arc<TrackedConnection>>())
     {
         line.record_token(token, &caller);
     }
-    let counted = is_counted.then(|| caller.name().to_owned());
-    let name = caller.name().to_owned();
     request.extensions_mut().insert(caller);
-    COUNTED.scope(counted, CALLER_NAME.scope(name, next.run(request))).await
+    next.run(request).await
 }
 
-/// The caller, and whether per-caller limits apply to it.
-async fn caller(
-    context: &Context,
-    from: SocketAddr,
-    credential: PresentedCredential,
-) -> (Caller, bool) {
+async fn caller(context: &Context, from: SocketAddr, credential: PresentedCredential) -> Caller {
     let mut state = context.consensus.views().borrow().state.clone();
     let stored = match &credential {
         PresentedCredential::Secret(secret) => state.access().token_of(&digest(secret)).cloned(),
@@ -166,7 +155,7 @@ async fn caller(
     };
     // Root on a server's host gets in however many others try.
     if let Some(own) = stored.as_ref().filter(|token| token.is_server_admin_token()) {
-        return (Caller::new(from, check_expiry(context, own.clone()), &state), false);
+        return Caller::new(from, check_expiry(context, own.clone()), &state);
     }
     let now = context.clock.uptime();
     let mut limited = context.rates.check_address(from.ip(), now).err();
@@ -180,19 +169,19 @@ async fn caller(
         (PresentedCredential::Secret(secret), _) => by_secret(context, &mut state, &secret).await,
     };
     let mut caller = Caller::new(from, identity, &state);
-    let is_counted =
+    caller.is_counted =
         matches!(caller.identity, CallerIdentity::Token(_)) && caller.name() != ANONYMOUS_TOKEN;
     let has_failed = match &caller.identity {
         CallerIdentity::Unknown(AuthFailure::Refused(problem)) => problem.status.is_client_error(),
         other => matches!(other, CallerIdentity::Unknown(AuthFailure::WrongToken)),
     };
-    if limited.is_none() && is_counted {
+    if limited.is_none() && caller.is_counted {
         limited = context.rates.check_caller(caller.name(), now).err();
     } else if has_failed {
         limited = throttle_failed_login(context, from).await.err();
     }
     caller.limited = limited;
-    (caller, is_counted)
+    caller
 }
 
 /// Counts a failed login, and delays the response beyond the limit. Valid logins from the same

@@ -17,7 +17,7 @@ pub(super) use self::access::check;
 pub(super) use self::caller::{Caller, describe_token, https_required, unauthenticated};
 pub(super) use self::federated::{is_still_trusted, issuer_unreachable, verify_jwt};
 pub(super) use self::identity::{
-    CALLER_NAME, bearer, identify, identify_marathon_client, identify_secret, throttle_failed_login,
+    bearer, identify, identify_marathon_client, identify_secret, throttle_failed_login,
 };
 pub(super) use self::origin::Origins;
 pub(super) use self::project_scope::ProjectScope;

@@ -16,11 +16,6 @@ use crate::model::server::RateLimits;
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
-tokio::task_local! {
-    /// The caller of the current request, if its streams are counted.
-    pub(super) static COUNTED: Option<String>;
-}
-
 /// The rate limiter of a server. Clones share its counters.
 #[derive(Debug, Clone, Default)]
 pub struct ApiRateLimiter {
@@ -185,12 +180,12 @@ impl ApiRateLimiter {
         }
     }
 
-    /// Counts a stream of the current request's caller.
-    pub(crate) fn stream(&self) -> Result<RatePermit, Problem> {
-        let who =
-            COUNTED.try_with(Clone::clone).ok().flatten().filter(|_| self.limits().caller > 0);
-        let Some(who) = who else { return Ok(RatePermit(None)) };
-        self.acquire(RateKey::Caller(who.clone()), API_CALLER_STREAMS_MAX).ok_or_else(|| {
+    /// Counts a stream of a caller.
+    pub(crate) fn stream(&self, who: &str) -> Result<RatePermit, Problem> {
+        if self.limits().caller == 0 {
+            return Ok(RatePermit(None));
+        }
+        self.acquire(RateKey::Caller(who.to_owned()), API_CALLER_STREAMS_MAX).ok_or_else(|| {
             let what = format!("{who} has {API_CALLER_STREAMS_MAX} open streams");
             Problem::rate_limited(&what, SECOND, "--rate-limit")
         })
@@ -258,7 +253,7 @@ mod tests {
         assert!(rates.connection(IpAddr::from([192, 0, 2, 2])).is_some());
         open.pop();
         assert!(rates.connection(from).is_some());
-        let streams = || std::iter::from_fn(|| rates.stream().ok()).collect::<Vec<_>>();
+        let streams = || std::iter::from_fn(|| rates.stream("ci").ok()).collect::<Vec<_>>();
         assert_eq!(COUNTED.sync_scope(Some("ci".into()), streams).len(), API_CALLER_STREAMS_MAX);
         drop(open);
         assert!(rates.counts().open.is_empty());

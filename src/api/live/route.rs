@@ -43,7 +43,7 @@ pub(crate) async fn live(
 ) -> Result<Response, Problem> {
     let key = ViewKey::new(&caller, &query, listed)?;
     let upgrade = require_upgrade(upgrade)?;
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let revisions = context.live.subscribe(&context, key);
     let stop = context.stop.clone();
     Ok(bounded(upgrade).on_upgrade(move |socket| serve(socket, revisions, stop, slot)))

@@ -16,6 +16,7 @@ use super::routes::{LogOptions, encode, ndjson_response};
 use crate::api::context::{Context, project};
 use crate::api::error::Problem;
 use crate::api::extract::{Params, PathParam};
+use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::view::access_log::{AccessLogLine, ReadAccessLog};
 use crate::api::view::logs::AllocationLogs;
@@ -40,6 +41,7 @@ const PAGES_BYTES: usize = 512 << 10;
 )]
 pub(crate) async fn job_access_log(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadAccessLog>,
 ) -> Result<Response, Problem> {
@@ -63,7 +65,7 @@ pub(crate) async fn job_access_log(
     let mut filter = LogOptions::parse(&context, raw).await?.logs(Vec::new());
     let replica = |index: u32| LogField { name: "replica".to_owned(), value: index.to_string() };
     filter.fields.extend(index.map(replica));
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let view = context.newest().await?;
     let job = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
     let is_enabled = job.spec().expose.values().any(|exposed| exposed.rules.access_log);

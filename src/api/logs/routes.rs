@@ -268,11 +268,12 @@ pub(super) fn task_names(spec: &JobSpec) -> Vec<&str> {
 )]
 pub(crate) async fn allocation_logs(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<AllocationLogs>,
 ) -> Result<Response, Problem> {
     let options = LogOptions::parse(&context, query).await?;
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let view = context.newest().await?;
     let Some(alloc) = view.state.alloc(id) else {
         if let Some(forgotten) = ExpiredAllocation::by_id(&context, id).await? {
@@ -340,7 +341,7 @@ pub(crate) async fn job_logs(
     let options = LogOptions::parse(&context, raw).await?;
     let since = Some(Timestamp(options.since)).filter(|since| since.0 > 0 && !follow);
     let selector = selector.since(since);
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let view = context.newest().await?;
     let job = view.state.job(&id);
     // What has ended longer ago: nodes keep its output when the state has forgotten it.

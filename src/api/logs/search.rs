@@ -97,7 +97,7 @@ pub(crate) async fn search_logs(
     caller: Caller,
     LogSearchParams(query): LogSearchParams,
 ) -> Result<Response, Problem> {
-    let scope = Arc::new(LogScope::new(caller, &query)?);
+    let scope = Arc::new(LogScope::new(caller.clone(), &query)?);
     let limit = line_limit(&query)?;
     let SearchLogs {
         follow,
@@ -129,7 +129,7 @@ pub(crate) async fn search_logs(
     };
     let mut options = LogOptions::parse(&context, raw).await?;
     (options.since_nanos, options.until_nanos) = nanos;
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let state = context.newest().await?.state.clone();
     let stop = context.stop.clone();
     let search = JobsSearch { context, state, scope, options };

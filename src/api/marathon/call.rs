@@ -240,7 +240,7 @@ impl MarathonCall {
                 policies::scan(context, &target.spec).await?;
             }
             let id = plans::id(context.consensus.cluster_id(), deploy.plan.number);
-            match context.propose(None, MarathonChange::Deploy(deploy).into()).await {
+            match context.propose(&self.caller, None, MarathonChange::Deploy(deploy).into()).await {
                 Ok(_) => {
                     return Ok((outcome, StartedDeployment { id, version, warnings, targets }));
                 }
@@ -253,7 +253,7 @@ impl MarathonCall {
 
     /// Proposes a change that is not a deployment.
     pub(super) async fn change(&self, change: MarathonChange) -> Result<(), MarathonError> {
-        self.context().propose(None, change.into()).await?;
+        self.context().propose(&self.caller, None, change.into()).await?;
         Ok(())
     }
 }

@@ -119,7 +119,7 @@ pub(super) async fn cancel(call: MarathonCall, id: String) -> MarathonResult {
             let views = call.context().consensus.views();
             let reason = views.borrow().state.stored_reason(Reason::MarathonCancelled);
             let abort = Command::FailDeployment { deployment, reason, revert: !force };
-            call.context().propose(None, abort).await?;
+            call.context().propose(&call.caller, None, abort).await?;
         }
     }
     if force {

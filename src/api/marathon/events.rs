@@ -38,7 +38,7 @@ use crate::view::reason::Render;
 use crate::view::time::Time;
 
 pub(super) async fn stream(call: MarathonCall) -> MarathonResult {
-    let _slot = call.context().stream_slot()?;
+    let _slot = call.context().stream_slot(&call.caller)?;
     // The stream starts after this client's earlier changes.
     let state = call.context().newest().await?.state;
     let mut reader = MarathonEventReader {

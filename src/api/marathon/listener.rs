@@ -133,7 +133,7 @@ async fn admit(
             return response;
         }
     }
-    audit::mark_allowed();
+    caller.audit.mark_allowed();
     let scheme = if shared.config.tls { "https" } else { "http" };
     let leader = shared.leader().and_then(|leader| format!("{scheme}://{leader}").parse().ok());
     let mut response = next.run(request).await;

@@ -87,11 +87,12 @@ pub(crate) async fn declare_job(
 ) -> Result<StatusCode, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let (view, now) = (context.newest().await?, context.consensus.state_time());
+    let reader = caller.clone();
     let declared = context
         .work
-        .parse(bytes, move || declare(&AppCatalog::new(&view.state, &caller, now), job, ask));
+        .parse(bytes, move || declare(&AppCatalog::new(&view.state, &reader, now), job, ask));
     if let Some(declare) = declared.await?? {
-        context.propose(None, MarathonChange::Declare(declare).into()).await?;
+        context.propose(&caller, None, MarathonChange::Declare(declare).into()).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -24,18 +24,13 @@ use super::{SCHEDULER_PATH, reads};
 use crate::api::audit;
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::guard::{self, CALLER_NAME, Caller, Origins, https_required};
+use crate::api::guard::{self, Caller, Origins, https_required};
 use crate::api::revocation::TrackedConnection;
 use crate::api::serve::{ApiConnectionInfo, IdlePolicy, listen};
 use crate::model::mesos::MesosConfig;
 use crate::model::time::Timestamp;
 use crate::net::Listener;
 use crate::state::format::THIRD;
-
-tokio::task_local! {
-    /// The connection of the current call, if the server checks tokens.
-    static CONNECTION: Option<Arc<TrackedConnection>>;
-}
 
 /// State shared by all requests.
 pub(super) struct MesosListener {
@@ -144,8 +139,7 @@ async fn call(
         let detail = "Mesos' API needs format 3 of the cluster's data; upgrade all servers";
         return error_response(Problem::unavailable("no_leader", detail));
     }
-    let connection = request.extensions().get::<Arc<TrackedConnection>>().cloned();
-    CONNECTION.scope(connection, shared.scheduler.handle(&shared, caller, request)).await
+    shared.scheduler.handle(&shared, caller, request).await
 }
 
 async fn redirect(State(shared): State<Arc<MesosListener>>, request: Request) -> Response {
@@ -181,18 +175,20 @@ impl MesosListener {
         discovery::leader(&self.context.consensus)
     }
 
-    /// The caller for a secret from the body of the current call, whose connection is closed when
-    /// that token is revoked. A server without tokens ignores the secret.
-    pub(super) async fn identify(&self, caller: &Caller, secret: &str) -> Caller {
-        let Ok(Some(connection)) = CONNECTION.try_with(Clone::clone) else { return caller.clone() };
+    /// The caller for a secret from the body of a call, whose connection is closed when that token is
+    /// revoked.
+    pub(super) async fn identify(
+        &self,
+        sender: &Caller,
+        connection: &TrackedConnection,
+        secret: String,
+    ) -> Caller {
         // Whether this port requires TLS has been checked.
-        let secret = Some(secret.to_owned());
-        let caller = guard::identify_secret(&self.context, caller.from, true, secret).await;
+        let caller = guard::identify_secret(&self.context, sender.from, true, Some(secret)).await;
         if let Ok(Some(token)) = caller.token() {
             connection.record_token(token, &caller);
         }
-        audit::set_caller(caller.name());
-        caller
+        caller.taking_over(sender)
     }
 
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
@@ -216,17 +212,16 @@ pub(super) fn require_token(caller: &Caller) -> Result<(), Problem> {
     }
 }
 
-/// Runs the current call under the name of the framework's subscriber.
-pub(super) async fn as_subscriber<T>(subscriber: &Caller, work: impl Future<Output = T>) -> T {
-    audit::set_caller(subscriber.name());
-    audit::mark_allowed();
-    CALLER_NAME.scope(subscriber.name().to_owned(), work).await
+/// The sender of a call as the framework's subscriber, which is authorized.
+pub(super) fn as_subscriber(subscriber: &Caller, sender: &Caller) -> Caller {
+    sender.audit.mark_allowed();
+    subscriber.taking_over(sender)
 }
 
-/// Audits the current call if `problem` is a missing permission, although its response is a success.
-pub(super) fn audit_denial(problem: &Problem) {
+/// Audits a call if `problem` is a missing permission, although its response is a success.
+pub(super) fn audit_denial(caller: &Caller, problem: &Problem) {
     if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&problem.status) {
-        audit::record_denial(json!({ "denied": problem.detail }));
+        caller.audit.record_denial(json!({ "denied": problem.detail }));
     }
 }
 

@@ -178,7 +178,9 @@ pub(super) async fn put_receiver(
         check_exists(&context, &caller, project).await?;
     }
     receiver.sealed = seal(&context, &id, &put.destination).await?;
-    context.propose(None, NotificationChange::PutReceiver(Arc::new(receiver)).into()).await?;
+    context
+        .propose(&caller, None, NotificationChange::PutReceiver(Arc::new(receiver)).into())
+        .await?;
     let state = context.newest().await?.state;
     Ok(Json(row(&state, find(&state, &id)?)))
 }
@@ -197,7 +199,7 @@ pub(super) async fn remove_receiver(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let id = ReceiverId { project: owner(&caller, &query)?, name };
-    context.propose(key, NotificationChange::RemoveReceiver(id).into()).await?;
+    context.propose(&caller, key, NotificationChange::RemoveReceiver(id).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -217,11 +219,11 @@ pub(super) async fn test_receiver(
     let id = ReceiverId { project: owner(&caller, &query)?, name };
     let state = context.newest().await?.state;
     let mut queue = ReceiverQueue::clone(find(&state, &id)?);
-    let _slot = context.stream_slot()?;
+    let _slot = context.stream_slot(&caller)?;
     let result = send_test(&context.vault, &queue.receiver).await;
     queue.record(&result, context.consensus.state_time());
     context
-        .propose(None, NotificationChange::Record(id, queue.status.version, result).into())
+        .propose(&caller, None, NotificationChange::Record(id, queue.status.version, result).into())
         .await?;
     Ok(Json(row(&state, &queue)))
 }

@@ -87,7 +87,9 @@ pub(super) async fn put_silence(
     }
     let (PutSilence { alert, matchers, comment, .. }, by) = (put, caller.name().to_owned());
     let silence = Arc::new(Silence { project, alert, matchers, by, comment, ..Silence::default() });
-    context.propose(key, NotificationChange::PutSilence(silence.clone(), lasts).into()).await?;
+    context
+        .propose(&caller, key, NotificationChange::PutSilence(silence.clone(), lasts).into())
+        .await?;
     let state = context.newest().await?.state;
     let stored = state.notifications().silences().iter().find(|one| one.has_scope_of(&silence));
     let stored =
@@ -116,6 +118,6 @@ pub(super) async fn end_silence(
         None if id <= table.last_silence() => {}
         _ => return Err(Problem::not_found("silence", id)),
     }
-    context.propose(key, NotificationChange::EndSilence(id).into()).await?;
+    context.propose(&caller, key, NotificationChange::EndSilence(id).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

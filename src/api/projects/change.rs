@@ -88,11 +88,12 @@ fn edit(
 /// Changes a project, and returns it.
 async fn change(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     name: ProjectName,
     change: ProjectChange,
 ) -> Result<Json<ProjectRow>, Problem> {
-    context.propose(key, Command::ChangeProject { project: name.clone(), change }).await?;
+    context.propose(caller, key, Command::ChangeProject { project: name.clone(), change }).await?;
     let state = context.newest().await?.state;
     let known = state.projects().get(&name).ok_or_else(|| Problem::not_found("project", &name))?;
     Ok(Json(project::row(&state, known, state.capacity())))
@@ -155,12 +156,13 @@ pub(crate) async fn create_project(
     if let Some(like) = &like {
         check_template(&context.newest().await?.state, &caller, like, &project)?;
     }
-    let edit = context.work.parse(bytes, move || edit(&caller, &project, ask)).await??;
+    let editor = caller.clone();
+    let edit = context.work.parse(bytes, move || edit(&editor, &project, ask)).await??;
     let create = match like {
         Some(like) => ProjectChange::CreateLike { like, edit, inactive, by },
         None => ProjectChange::Create { edit, inactive, by },
     };
-    Ok((StatusCode::CREATED, change(&context, key, name, create).await?))
+    Ok((StatusCode::CREATED, change(&context, &caller, key, name, create).await?))
 }
 
 /// Changes settings of a project. A maximum below its use keeps what runs.
@@ -184,8 +186,9 @@ pub(crate) async fn set_project(
         return Err(Problem::invalid("name and inactive apply to a new project only; remove them"));
     }
     let project = name.clone();
-    let edit = context.work.parse(bytes, move || edit(&caller, &project, ask)).await??;
-    change(&context, key, name, ProjectChange::Set(edit)).await
+    let editor = caller.clone();
+    let edit = context.work.parse(bytes, move || edit(&editor, &project, ask)).await??;
+    change(&context, &caller, key, name, ProjectChange::Set(edit)).await
 }
 
 /// Makes an inactive or paused project active.
@@ -196,11 +199,12 @@ pub(crate) async fn set_project(
 )]
 pub(crate) async fn start_project(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ProjectRow>, Problem> {
-    change(&context, key, name, ProjectChange::Start).await
+    change(&context, &caller, key, name, ProjectChange::Start).await
 }
 
 /// Pauses a project: nothing new is placed.
@@ -211,11 +215,12 @@ pub(crate) async fn start_project(
 )]
 pub(crate) async fn pause_project(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<ProjectName>,
     Params(PauseProject { stop }): Params<PauseProject>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ProjectRow>, Problem> {
-    change(&context, key, name, ProjectChange::Pause { stop }).await
+    change(&context, &caller, key, name, ProjectChange::Pause { stop }).await
 }
 
 /// Completes a project: stops its jobs, and makes it read-only for good.
@@ -226,11 +231,12 @@ pub(crate) async fn pause_project(
 )]
 pub(crate) async fn complete_project(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ProjectRow>, Problem> {
-    change(&context, key, name, ProjectChange::Complete).await
+    change(&context, &caller, key, name, ProjectChange::Complete).await
 }
 
 /// Deletes a project. It is `deleting` until its last replica has stopped.
@@ -241,11 +247,12 @@ pub(crate) async fn complete_project(
 )]
 pub(crate) async fn delete_project(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(project): PathParam<ProjectName>,
     Params(DeleteProject { cascade }): Params<DeleteProject>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let change = ProjectChange::Delete { cascade };
-    context.propose(key, Command::ChangeProject { project, change }).await?;
+    context.propose(&caller, key, Command::ChangeProject { project, change }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -52,6 +52,7 @@ fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
 )]
 pub(crate) async fn change_name(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(project): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
@@ -70,7 +71,9 @@ pub(crate) async fn change_name(
         && known.ownership().get(&given).is_none_or(|claim| claim.owner != project);
     let name = if is_key { own } else { given };
     let change = ProjectChange::Name { name: name.clone(), action };
-    context.propose(key, Command::ChangeProject { project: project.clone(), change }).await?;
+    context
+        .propose(&caller, key, Command::ChangeProject { project: project.clone(), change })
+        .await?;
     let state = context.newest().await?.state;
     Ok(Json(ownership::row(&name, state.ownership().get(&name).map(|claim| &**claim), &project)))
 }

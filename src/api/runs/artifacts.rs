@@ -14,6 +14,7 @@ use super::read::in_project;
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{Params, PathParam};
+use crate::api::guard::Caller;
 use crate::api::page;
 use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
@@ -202,6 +203,7 @@ fn sources(
 )]
 pub(crate) async fn download_artifacts(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<DownloadArtifacts>,
 ) -> Result<Response, Problem> {
@@ -221,7 +223,7 @@ pub(crate) async fn download_artifacts(
     let cell = run.steps[index].cells.get(&number);
     let source =
         cell.and_then(|cell| ArtifactSource::new((index, number), step, cell)).ok_or_else(none)?;
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let is_archive = query.path.is_none();
     let download = reader(&context, &id)?.read(source.alloc, query.path.clone()).await;
     let Download { header, data } =

@@ -52,7 +52,7 @@ pub(crate) async fn start_backfill(
     let mut plan = Box::new(context.work.parse(bytes, plan).await??);
     plan.no_cache = no_cache;
     let change = RunChange::Backfill { job: job.clone(), plan, by: caller.name().to_owned() };
-    context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
     let view = context.newest().await?;
     let status = run::backfill(&view.state, &job).ok_or_else(|| Problem::not_found("job", &job))?;
     Ok((StatusCode::CREATED, Indexed(view.applied_index, status)))

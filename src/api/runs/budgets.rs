@@ -103,7 +103,7 @@ pub(crate) async fn raise_budget(
     limits.check().map_err(|why| Problem::invalid(format!("limits: {why}")))?;
     let by = caller.name().to_owned();
     let change = BudgetChange::Raise { run: run.clone(), step: ask.step, limits, by };
-    context.propose(key, change.into()).await?;
+    context.propose(&caller, key, change.into()).await?;
     read_status(&context, &run).await
 }
 
@@ -116,6 +116,7 @@ pub(crate) async fn raise_budget(
 )]
 pub(crate) async fn set_budget(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(project): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
@@ -138,7 +139,7 @@ pub(crate) async fn set_budget(
         let found = Budget::ACTIONS.into_iter().find(|(word, _)| *word == name);
         patch.waits = Some(found.ok_or_else(|| Problem::invalid("else: use fail or approve"))?.1);
     }
-    context.propose(key, BudgetChange::Set(project, patch).into()).await?;
+    context.propose(&caller, key, BudgetChange::Set(project, patch).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

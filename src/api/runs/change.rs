@@ -49,6 +49,7 @@ pub(super) fn values(json: BTreeMap<String, Any>) -> Result<BTreeMap<String, Val
 /// Starts a run, and returns it; none if `overlap` has skipped it.
 pub(super) async fn start(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     job: JobId,
     inputs: BTreeMap<String, Value>,
@@ -56,7 +57,7 @@ pub(super) async fn start(
     by: String,
 ) -> Result<Option<Indexed<RunRow>>, Problem> {
     let change = RunChange::Start { job: job.clone(), inputs, trigger, by };
-    let reply = context.propose(key, Command::ChangeRuns(Box::new(change))).await?.reply;
+    let reply = context.propose(caller, key, Command::ChangeRuns(Box::new(change))).await?.reply;
     let Reply::Run { number: Some(number) } = reply else { return Ok(None) };
     let view = context.newest().await?;
     let id = RunId { job, number };
@@ -98,7 +99,7 @@ pub(crate) async fn start_run(
         }
     }
     let inputs = context.work.parse(bytes, move || values(ask.inputs)).await??;
-    let row = start(&context, key, job, inputs, trigger, caller.name().to_owned()).await?;
+    let row = start(&context, &caller, key, job, inputs, trigger, caller.name().to_owned()).await?;
     Ok((StatusCode::CREATED, row.ok_or_else(|| Problem::internal("the run was not started"))?))
 }
 
@@ -141,7 +142,7 @@ pub(crate) async fn control_runs(
     caller.needs_on(CONTROL, Some(&project), job.as_ref().map(JobName::as_str))?;
     let of = RunSelection { project, job, run: ask.run };
     let change = RunChange::Control { of, verb, by: caller.name().to_owned() };
-    match context.propose(key, Command::ChangeRuns(Box::new(change))).await?.reply {
+    match context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?.reply {
         Reply::Runs { changed } => Ok(Json(RunsChanged { changed })),
         _ => Err(Problem::internal("the runs were not changed")),
     }
@@ -203,7 +204,7 @@ pub(crate) async fn answer_run(
         answers: context.work.parse(bytes, move || values(ask.answers)).await??,
         by: caller.name().to_owned(),
     };
-    context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
     read_status(&context, &run).await
 }
 
@@ -226,6 +227,6 @@ pub(crate) async fn retry_run(
     let run = in_project(id, query.project.as_deref())?;
     let by = caller.name().to_owned();
     let change = RunChange::Retry { run: run.clone(), from: ask.from, by };
-    context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
     read_status(&context, &run).await
 }

@@ -12,6 +12,7 @@ use super::change::start;
 use crate::api::context::{Context, project};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, PathParam, body_within};
+use crate::api::guard::Caller;
 use crate::api::guard::bearer;
 use crate::api::permissions::{Route, route};
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
@@ -44,6 +45,7 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(crate) async fn create_hook(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
 ) -> Result<(StatusCode, Json<HookCreated>), Problem> {
@@ -56,7 +58,7 @@ pub(crate) async fn create_hook(
     };
     let hook = HookSecret { digest: digest(secret.as_bytes()), sealed, at: Default::default() };
     let change = RunChange::Hook { job: job.clone(), hook: Some(hook) };
-    context.propose(None, Command::ChangeRuns(Box::new(change))).await?;
+    context.propose(&caller, None, Command::ChangeRuns(Box::new(change))).await?;
     let of_project = if job.project == ProjectName::default() {
         String::new()
     } else {
@@ -74,13 +76,14 @@ pub(crate) async fn create_hook(
 )]
 pub(crate) async fn remove_hook(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let change = RunChange::Hook { job, hook: None };
-    context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
+    context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -119,6 +122,7 @@ fn is_authenticated(
 )]
 pub(crate) async fn call_hook(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
@@ -150,10 +154,14 @@ pub(crate) async fn call_hook(
     let inputs = context.work.parse(body.len(), move || inputs(&trigger, details, &body)).await??;
     let skipped =
         || RunSkipped { state: "skipped".to_owned(), message: Reason::OverlapSkipped.sentence() };
-    Ok(match start(&context, key, id, inputs, trigger_values, "webhook".to_owned()).await? {
-        Some(row) => (StatusCode::CREATED, row).into_response(),
-        None => Json(skipped()).into_response(),
-    })
+    Ok(
+        match start(&context, &caller, key, id, inputs, trigger_values, "webhook".to_owned())
+            .await?
+        {
+            Some(row) => (StatusCode::CREATED, row).into_response(),
+            None => Json(skipped()).into_response(),
+        },
+    )
 }
 
 /// The inputs that a trigger makes of a body.

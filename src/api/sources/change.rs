@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use super::repository::Repository;
 use super::settings::{self, commit_prefix, duration};
 use super::{find, identity, source_id};
-use crate::audit::describe;
 use crate::audit::details::{AuditDetails, flag, with};
 use crate::context::Context;
 use crate::error::Problem;
@@ -37,11 +36,12 @@ pub(crate) const ROUTES: &[Route] = &[
 
 async fn change(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     id: &SourceId,
     action: SourceAction,
 ) -> Result<Json<SourceRow>, Problem> {
-    context.propose(key, action.on(id)).await?;
+    context.propose(caller, key, action.on(id)).await?;
     let state = context.newest().await?.state;
     let source = find(&state, id)?;
     Ok(Json(row(&state, context.consensus.state_time(), id, &source)))
@@ -63,12 +63,12 @@ pub(super) async fn put_source(
     JsonBody(put): JsonBody<PutSource>,
 ) -> Result<Json<SourceRow>, Problem> {
     let id = source_id(query.project.as_deref(), name)?;
-    describe(json!({ "project": id.project, "source": id.name }));
+    caller.audit.describe(json!({ "project": id.project, "source": id.name }));
     check_exists(&context, &caller, &id.project).await?;
     let state = context.newest().await?.state;
     let spec = Arc::new(settings::parse(&state, &caller, &id, put)?);
     Repository::new(&context, &id).remote(&state, &spec).await.map_err(Problem::invalid)?;
-    change(&context, key, &id, SourceAction::Put(spec)).await
+    change(&context, &caller, key, &id, SourceAction::Put(spec)).await
 }
 
 /// Removes a source with its bindings and previews. What it has applied stays.
@@ -79,12 +79,13 @@ pub(super) async fn put_source(
 )]
 pub(super) async fn remove_source(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let id = source_id(query.project.as_deref(), name)?;
-    context.propose(key, SourceAction::Remove.on(&id)).await?;
+    context.propose(&caller, key, SourceAction::Remove.on(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -109,7 +110,7 @@ pub(super) async fn sync_source(
     }
     let commit = commit_prefix("commit", body.commit)?;
     let request = SyncRequest { by: caller.name().to_owned(), commit, prune: body.prune };
-    change(&context, key, &id, SourceAction::Request(request)).await
+    change(&context, &caller, key, &id, SourceAction::Request(request)).await
 }
 
 /// Applies an earlier commit, and holds it until a newer one arrives. It also needs the permissions
@@ -137,7 +138,7 @@ pub(super) async fn rollback_source(
         caller.needs_rules(&rules, Some(&id.project), &what)?;
     }
     let (by, to) = (caller.name().to_owned(), commit_prefix("to", body.to)?);
-    change(&context, key, &id, SourceAction::Rollback { by, to }).await
+    change(&context, &caller, key, &id, SourceAction::Rollback { by, to }).await
 }
 
 /// Ends a running sync; until the source is resumed, it only syncs on request.
@@ -157,8 +158,14 @@ pub(super) async fn suspend_source(
 ) -> Result<Json<SourceRow>, Problem> {
     let id = source_id(query.project.as_deref(), name)?;
     let duration = body.r#for.map(|text| duration("for", &text, 1)).transpose()?;
-    change(&context, key, &id, SourceAction::Suspend { by: caller.name().to_owned(), duration })
-        .await
+    change(
+        &context,
+        &caller,
+        key,
+        &id,
+        SourceAction::Suspend { by: caller.name().to_owned(), duration },
+    )
+    .await
 }
 
 /// Ends a suspension.
@@ -169,12 +176,13 @@ pub(super) async fn suspend_source(
 )]
 pub(super) async fn resume_source(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<SourceRow>, Problem> {
     let id = source_id(query.project.as_deref(), name)?;
-    change(&context, key, &id, SourceAction::Resume).await
+    change(&context, &caller, key, &id, SourceAction::Resume).await
 }
 
 impl AuditDetails for SourceChange {

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 
 use super::{find, source_id};
+use crate::api::guard::Caller;
 use crate::auth::secret::{api_secret, digest};
 use crate::auth::webhook_secrets::is_signature;
 use crate::context::Context;
@@ -37,6 +38,7 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(super) async fn create_source_hook(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
 ) -> Result<(StatusCode, Json<HookCreated>), Problem> {
@@ -45,7 +47,7 @@ pub(super) async fn create_source_hook(
     let secret = api_secret().map_err(VaultError::from)?;
     let sealed = context.vault.current().await?.seal(&id.purpose(), secret.as_bytes());
     let sealed = RawBytes(sealed.map_err(VaultError::from)?);
-    context.propose(None, SourceAction::Hook(Some(sealed)).on(&id)).await?;
+    context.propose(&caller, None, SourceAction::Hook(Some(sealed)).on(&id)).await?;
     let path = format!("/v1/source-hooks/{}?project={}", id.name, id.project);
     Ok((StatusCode::CREATED, Json(HookCreated { path, secret })))
 }
@@ -58,12 +60,13 @@ pub(super) async fn create_source_hook(
 )]
 pub(super) async fn remove_source_hook(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let id = source_id(query.project.as_deref(), name)?;
-    context.propose(key, SourceAction::Hook(None).on(&id)).await?;
+    context.propose(&caller, key, SourceAction::Hook(None).on(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -77,6 +80,7 @@ pub(super) async fn remove_source_hook(
 )]
 pub(super) async fn call_source_hook(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
@@ -95,7 +99,7 @@ pub(super) async fn call_source_hook(
             "unknown source or secret; orch source hook NAME makes a new one",
         ));
     }
-    context.propose(key, SourceAction::Poll.on(&id)).await?;
+    context.propose(&caller, key, SourceAction::Poll.on(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

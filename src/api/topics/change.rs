@@ -42,10 +42,11 @@ fn own_topic(caller: &Caller, name: &str, query: &ProjectWrite) -> Result<TopicI
 
 async fn apply(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     change: TopicChange,
 ) -> Result<StatusCode, Problem> {
-    context.propose(key, change.into()).await?;
+    context.propose(caller, key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -74,7 +75,7 @@ pub(super) async fn create_topic(
 ) -> Result<StatusCode, Problem> {
     let topic = own_topic(&caller, &name, &query)?;
     let spec = Arc::new(convert::topic_spec(TopicSpec::named(&topic.name), given)?);
-    apply(&context, key, TopicChange::Put { topic, spec, mode: PutMode::Create }).await
+    apply(&context, &caller, key, TopicChange::Put { topic, spec, mode: PutMode::Create }).await
 }
 
 /// Changes settings of a topic.
@@ -102,7 +103,7 @@ pub(super) async fn update_topic(
         .map(|found| TopicSpec::clone(&found.spec));
     let before = before.ok_or_else(|| Problem::not_found("topic", &topic))?;
     let spec = Arc::new(convert::topic_spec(before, given)?);
-    apply(&context, key, TopicChange::Put { topic, spec, mode: PutMode::Update }).await
+    apply(&context, &caller, key, TopicChange::Put { topic, spec, mode: PutMode::Update }).await
 }
 
 /// Removes a topic with its messages, grants and subscriptions.
@@ -119,7 +120,7 @@ pub(super) async fn remove_topic(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let topic = own_topic(&caller, &name, &query)?;
-    apply(&context, key, TopicChange::Remove { topic }).await
+    apply(&context, &caller, key, TopicChange::Remove { topic }).await
 }
 
 /// Removes all messages of a topic.
@@ -136,7 +137,8 @@ pub(super) async fn purge_topic(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     let topic = own_topic(&caller, &name, &query)?;
-    apply(&context, key, TopicChange::Purge { topic, from: 0, before: None, filter: None }).await
+    apply(&context, &caller, key, TopicChange::Purge { topic, from: 0, before: None, filter: None })
+        .await
 }
 
 /// Gives another project rights that the caller has itself.
@@ -163,7 +165,7 @@ pub(super) async fn grant_topic(
         };
         access.check(&caller, verb)?;
     }
-    apply(&context, key, TopicChange::Grant { topic: access.topic, to, rights }).await
+    apply(&context, &caller, key, TopicChange::Grant { topic: access.topic, to, rights }).await
 }
 
 /// Revokes rights of another project. With `subscribe`, its subscriptions are removed.
@@ -183,7 +185,7 @@ pub(super) async fn revoke_topic(
 ) -> Result<StatusCode, Problem> {
     let topic = own_topic(&caller, &name, &query)?;
     let (from, rights) = parse_grant(&grant)?;
-    apply(&context, key, TopicChange::Revoke { topic, from, rights }).await
+    apply(&context, &caller, key, TopicChange::Revoke { topic, from, rights }).await
 }
 
 /// Creates a subscription, or changes its settings.
@@ -215,8 +217,13 @@ pub(super) async fn put_subscription(
     let mode =
         if given == SubscriptionSettings::default() { PutMode::Ensure } else { PutMode::Upsert };
     let spec = Arc::new(convert::subscription_spec(before.unwrap_or_default(), given)?);
-    apply(&context, key, TopicChange::Subscribe { topic: access.topic, subscription, spec, mode })
-        .await
+    apply(
+        &context,
+        &caller,
+        key,
+        TopicChange::Subscribe { topic: access.topic, subscription, spec, mode },
+    )
+    .await
 }
 
 /// Removes a subscription with its dead letters.
@@ -234,7 +241,8 @@ pub(super) async fn remove_subscription(
 ) -> Result<StatusCode, Problem> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.subscription(query.subscription.as_deref())?;
-    apply(&context, key, TopicChange::Unsubscribe { topic: access.topic, subscription }).await
+    apply(&context, &caller, key, TopicChange::Unsubscribe { topic: access.topic, subscription })
+        .await
 }
 
 /// Delivers dead letters again.
@@ -255,7 +263,7 @@ pub(super) async fn redrive(
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.any_subscription(query.subscription.as_deref())?;
     let change = TopicChange::Redrive { topic: access.topic, subscription, seq: given.seq };
-    match context.propose(key, change.into()).await?.reply {
+    match context.propose(&caller, key, change.into()).await?.reply {
         Reply::Written { count } => Ok(Json(MessageCount { count: count.into() })),
         _ => Err(Problem::internal("unexpected reply to a redrive (bug)")),
     }

@@ -163,7 +163,7 @@ pub(super) async fn pull_messages(
 ) -> Result<Json<Page<MessageRow>>, Problem> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.subscription(query.subscription.as_deref())?;
-    let _slot = context.stream_slot()?;
+    let _slot = context.stream_slot(&caller)?;
     take(&context, &access.topic, &subscription, request).await.map(Json)
 }
 
@@ -203,7 +203,7 @@ pub(super) async fn read_messages(
     let TopicAccess { topic, by } =
         TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let pull = convert::pull(TOPIC_PULL_MAX, query.wait)?;
-    let _slot = context.stream_slot()?;
+    let _slot = context.stream_slot(&caller)?;
     let from = {
         let view = context.newest().await?;
         let stored = view.state.topics().authorize(&by, &topic, TopicRight::Subscribe)?;

@@ -60,7 +60,7 @@ pub(super) async fn topic_socket(
     let verb = if query.subscription.is_some() { Verb::Subscribe } else { Verb::Publish };
     let access = TopicAccess::new(&caller, verb, &name, query.project.as_deref())?;
     let upgrade = bounded(require_upgrade(upgrade)?);
-    let (_slot, subscription) = (context.stream_slot()?, query.subscription);
+    let (_slot, subscription) = (context.stream_slot(&caller)?, query.subscription);
     let view = context.newest().await?;
     let connection = TopicSocket { context, caller, access, subscription, _slot };
     connection.check(&view.state)?;

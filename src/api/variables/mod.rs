@@ -87,7 +87,7 @@ async fn change(
             let check = move || checks.check(&state, change).map(|change| (change, checks));
             (change, checks) = blocking(context, check).await??;
         }
-        match context.propose(key.clone(), change.into()).await {
+        match context.propose(caller, key.clone(), change.into()).await {
             Err(problem) if problem.code == super::error::UNCHECKED => {
                 (contended, needs_check) = (needs_check, true);
             }

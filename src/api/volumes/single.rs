@@ -11,9 +11,9 @@ use super::list::{node_named, on_node, open, unexpected};
 use crate::api::context::{self, Context};
 use crate::api::error::Problem;
 use crate::api::extract::{Params, PathParam};
+use crate::api::files;
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
-use crate::api::{audit, files};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
 use crate::model::node::Node;
@@ -57,7 +57,7 @@ impl VolumeTarget {
         let mut found = on_node(context, &node, &name, false).await?.pop();
         if resolve && !found.as_ref().is_some_and(is_own) {
             name = catalog.resolve(&name, &project);
-            audit::describe(serde_json::json!({ "volume": name }));
+            caller.audit.describe(serde_json::json!({ "volume": name }));
             found = on_node(context, &node, &name, false).await?.pop();
         }
         if !found.as_ref().is_none_or(is_own) {
@@ -165,7 +165,7 @@ pub(crate) async fn save_volume(
     PathParam(name): PathParam<String>,
     Params(query): Params<SaveVolume>,
 ) -> Result<Response, Problem> {
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     let named = (name, query.project, query.node);
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
     let request = VolumeRequest { live: query.live, ..target.request(VolumeAction::Save) };
@@ -194,7 +194,7 @@ pub(crate) async fn restore_volume(
 ) -> Result<Json<VolumeRestored>, Problem> {
     let project = context::project(query.project.as_deref())?;
     caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
-    let _slot = context.stream_slot()?;
+    let _slot = context.stream_slot(&caller)?;
     let target =
         VolumeTarget::find(&context, &caller, (name, query.project, query.node), true).await?;
     let (name, replaced) = (target.volume.name.clone(), target.exists);

@@ -16,6 +16,7 @@ use crate::api::extract::{
     IdempotencyKey, JsonBody, NoIdempotencyKey, NoParams, Params, PathParam, media_type,
     unsupported_media_type,
 };
+use crate::api::guard::Caller;
 use crate::api::page;
 use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::from_writer;
@@ -101,6 +102,7 @@ pub(crate) fn is_active(import: &ZkImport) -> bool {
 )]
 pub(crate) async fn step_zk_import(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
@@ -113,7 +115,7 @@ pub(crate) async fn step_zk_import(
         }
         _ => None,
     };
-    let Json(row) = apply_step(&context, key, &name, step).await?;
+    let Json(row) = apply_step(&context, &caller, key, &name, step).await?;
     Ok(Json(ZkImportRow { merged, ..row }))
 }
 
@@ -177,6 +179,7 @@ fn step_of(step: ZkStep) -> Result<ZkImportStep, Problem> {
 
 async fn apply_step(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     name: &str,
     step: ZkImportStep,
@@ -184,7 +187,7 @@ async fn apply_step(
     // A restarted copy has another generation than the one that the step names.
     let of = step.generation().filter(|_| !matches!(step, ZkImportStep::Anew { .. }));
     let command = Command::ImportZk { name: name.to_owned(), step: Box::new(step) };
-    context.propose(key, command).await?;
+    context.propose(caller, key, command).await?;
     row(context, name, of).await
 }
 
@@ -239,6 +242,7 @@ pub(crate) async fn add_zk_rows(
 )]
 pub(crate) async fn add_zk_transactions(
     State(context): State<Context>,
+    caller: Caller,
     Path(name): Path<String>,
     Params(query): Params<ZkTransactionsQuery>,
     IdempotencyKey(key): IdempotencyKey,
@@ -252,7 +256,14 @@ pub(crate) async fn add_zk_transactions(
     let after = number("?after=", &query.after)?;
     let generation = query.generation;
     let bytes = super::rows::read_body(body).await?;
-    apply_step(&context, key, &name, ZkImportStep::Transactions { generation, after, bytes }).await
+    apply_step(
+        &context,
+        &caller,
+        key,
+        &name,
+        ZkImportStep::Transactions { generation, after, bytes },
+    )
+    .await
 }
 
 /// Exports the znodes of an import as a ZooKeeper snapshot file. After a rollback it contains all
@@ -264,6 +275,7 @@ pub(crate) async fn add_zk_transactions(
 )]
 pub(crate) async fn read_zk_import_snapshot(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(name): PathParam<String>,
     Params(query): Params<Read>,
 ) -> Result<Response, Problem> {
@@ -280,7 +292,7 @@ pub(crate) async fn read_zk_import_snapshot(
             ),
         ));
     }
-    let slot = (context.stream_slot()?, context.work.download().await?);
+    let slot = (context.stream_slot(&caller)?, context.work.download().await?);
     let index = view.applied_index;
     drop(view);
     let body = from_writer(move |out| {

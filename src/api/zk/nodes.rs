@@ -11,6 +11,7 @@ use super::view::{self, hex, readable_path, writable_path};
 use crate::api::context::{Context, INDEX_HEADER, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, WholeBody, idempotency_key_refusal};
+use crate::api::guard::Caller;
 use crate::api::page;
 use crate::api::permissions::{Route, route};
 use crate::jute::op::{ErrorCode, Op};
@@ -94,6 +95,7 @@ pub(crate) async fn list_zk_children(
 )]
 pub(crate) async fn write_zk_node(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<WriteZkNode>,
     IdempotencyKey(key): IdempotencyKey,
     WholeBody(data): WholeBody,
@@ -106,7 +108,7 @@ pub(crate) async fn write_zk_node(
         let acl = vec![Acl::open()];
         let create = CreateRequest { path: &path, data: Some(&data), acl, flags: 0 }.to_bytes();
         let key = key.as_ref().map(|key| format!("{key} create"));
-        let replies = execute_ops(&context, key, vec![(Op::Create2, create)]).await?;
+        let replies = execute_ops(&context, &caller, key, vec![(Op::Create2, create)]).await?;
         let reply = replies.first().ok_or_else(unexpected_reply)?;
         match refusal(reply) {
             Ok(()) => {
@@ -121,7 +123,7 @@ pub(crate) async fn write_zk_node(
     }
     let version = query.version.unwrap_or(-1);
     let set = SetDataRequest { path: &path, data: Some(&data), version }.to_bytes();
-    let replies = execute_ops(&context, key, vec![(Op::SetData, set)]).await?;
+    let replies = execute_ops(&context, &caller, key, vec![(Op::SetData, set)]).await?;
     let reply = replies.first().ok_or_else(unexpected_reply)?;
     refusal(reply).map_err(|code| refused(code, &path))?;
     let StatReply { stat } = record(reply)?;
@@ -137,6 +139,7 @@ pub(crate) async fn write_zk_node(
 )]
 pub(crate) async fn remove_zk_node(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<RemoveZkNode>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ZkRemoved>, Problem> {
@@ -144,7 +147,7 @@ pub(crate) async fn remove_zk_node(
     let version = query.version.unwrap_or(-1);
     if !query.recursive {
         let request = VersionRequest { path: &top, version }.to_bytes();
-        let replies = execute_ops(&context, key, vec![(Op::Delete, request)]).await?;
+        let replies = execute_ops(&context, &caller, key, vec![(Op::Delete, request)]).await?;
         let reply = replies.first().ok_or_else(unexpected_reply)?;
         refusal(reply).map_err(|code| refused(code, &top))?;
         return Ok(Json(ZkRemoved { nodes: 1 }));
@@ -181,7 +184,7 @@ pub(crate) async fn remove_zk_node(
                 (Op::Delete, VersionRequest { path, version }.to_bytes())
             });
             for (reply, path) in
-                execute_ops(&context, None, ops.collect()).await?.iter().zip(path_batch)
+                execute_ops(&context, &caller, None, ops.collect()).await?.iter().zip(path_batch)
             {
                 match refusal(reply) {
                     Ok(()) => nodes += 1,
@@ -200,6 +203,7 @@ pub(crate) async fn remove_zk_node(
 /// Carries out operations in order, each independently.
 async fn execute_ops(
     context: &Context,
+    caller: &Caller,
     key: Option<String>,
     ops: Vec<(Op, Vec<u8>)>,
 ) -> Result<Vec<ZkReply>, Problem> {
@@ -210,7 +214,7 @@ async fn execute_ops(
         .collect();
     let callers = vec![ZkCaller { superuser: true, ..ZkCaller::default() }];
     let batch = ZkBatch { callers, requests, enforce_quota: false };
-    match context.propose(key, Command::Zk(Box::new(batch))).await?.reply {
+    match context.propose(caller, key, Command::Zk(Box::new(batch))).await?.reply {
         Reply::Zk(replies) if replies.len() == count => Ok(replies),
         _ => Err(unexpected_reply()),
     }

@@ -8,6 +8,7 @@ use super::view::{self, number};
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{NoIdempotencyKey, NoParams, Params, PathParam};
+use crate::api::guard::Caller;
 use crate::api::page;
 use crate::api::permissions::{Route, route};
 use crate::jute::op::ErrorCode;
@@ -53,6 +54,7 @@ pub(crate) async fn list_zk_sessions(
 )]
 pub(crate) async fn end_zk_session(
     State(context): State<Context>,
+    caller: Caller,
     PathParam(text): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
@@ -65,7 +67,7 @@ pub(crate) async fn end_zk_session(
     let row = view::session(tree, id, session, context.consensus.state_time());
     let requests = vec![ZkRequest::Close { session: id, attachment: session.attachment }];
     let command = Command::Zk(Box::new(ZkBatch { requests, ..ZkBatch::default() }));
-    let code = match context.propose(None, command).await?.reply {
+    let code = match context.propose(&caller, None, command).await?.reply {
         Reply::Zk(replies) => replies.first().and_then(|reply| ErrorCode::of(reply.err)),
         _ => None,
     };

@@ -8,6 +8,7 @@ use super::view::{self, readable_path};
 use crate::api::context::{Context, INDEX_HEADER, Indexed, blocking};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
+use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::from_writer;
 use crate::limits::{ZK_TREE_ROWS, ZK_TREE_ROWS_MAX};
@@ -109,6 +110,7 @@ fn upper_part(tree: &ZnodeTree, top: &str, depth: u32, limit: usize) -> ZkTree {
 )]
 pub(crate) async fn dump_zk(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<DumpZk>,
 ) -> Result<Response, Problem> {
     let top = readable_path(query.path)?;
@@ -116,7 +118,7 @@ pub(crate) async fn dump_zk(
     if view.state.zk().get(&top).is_none() {
         return Err(Problem::not_found("znode", &top));
     }
-    let slot = (context.stream_slot()?, context.work.download().await?);
+    let slot = (context.stream_slot(&caller)?, context.work.download().await?);
     let index = view.applied_index;
     let body = from_writer(move |out| {
         let _slot = slot;

@@ -15,6 +15,7 @@ use super::view::{hex, readable_path};
 use crate::api::context::{Context, StreamSlot};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
+use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
 use crate::api::sse::{Resumable, event, stream};
 use crate::consensus::View;
@@ -35,6 +36,7 @@ pub(crate) const ROUTES: &[Route] = &[route!(watch_zk, Read, Znode, Cluster)];
 )]
 pub(crate) async fn watch_zk(
     State(context): State<Context>,
+    caller: Caller,
     Params(query): Params<WatchZk>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -46,7 +48,7 @@ pub(crate) async fn watch_zk(
             Some(position.ok_or_else(|| Problem::bad_request("Last-Event-ID must be a position"))?)
         }
     };
-    let slot = context.stream_slot()?;
+    let slot = context.stream_slot(&caller)?;
     // Changes acknowledged before this request are not sent as new ones.
     let view = context.newest().await?;
     let tree = view.state.zk();

@@ -11,8 +11,9 @@ use serde_json::json;
 use super::Scheduler;
 use super::subscriptions::Subscription;
 use crate::api::error::Problem;
+use crate::api::guard::Caller;
 use crate::api::mesos::listener::audit_denial;
-use crate::api::{admission, audit, policies};
+use crate::api::{admission, policies};
 use crate::limits::LAUNCH_TASKS_MAX;
 use crate::model::access::Verb;
 use crate::model::framework::OfferId;
@@ -39,6 +40,7 @@ impl Scheduler {
     pub(super) async fn accept(
         &self,
         own: &Subscription,
+        caller: &Caller,
         offers: &[String],
         tasks: Vec<TaskInfo>,
         mut refuse: Millis,
@@ -62,7 +64,7 @@ impl Scheduler {
         for tasks in tasks.chunks(LAUNCH_TASKS_MAX) {
             let (state, mut valid) = (self.state(), Vec::new());
             for task in tasks {
-                match check(&state, own, task, &node, &mut left) {
+                match check(&state, (own, caller), task, &node, &mut left) {
                     Ok(launch) => valid.push(launch),
                     Err(why) => {
                         refused.push(&task.id);
@@ -71,11 +73,11 @@ impl Scheduler {
                 }
             }
             drop(state);
-            if !self.launch(own, &valid, &mut launched).await? {
+            if !self.launch(own, caller, &valid, &mut launched).await? {
                 // The framework has not declined what it could not get.
                 refuse = Millis(0);
             }
-            audit::describe(json!({ "node": node, "tasks": launched, "refused": refused }));
+            caller.audit.describe(json!({ "node": node, "tasks": launched, "refused": refused }));
         }
         guard.0 = None;
         let (mut all, now) = (self.lock(), self.context.consensus.log_time());
@@ -106,6 +108,7 @@ impl Scheduler {
     async fn launch(
         &self,
         own: &Subscription,
+        caller: &Caller,
         mut rest: &[TaskLaunch],
         launched: &mut Vec<String>,
     ) -> Result<bool, Problem> {
@@ -117,7 +120,10 @@ impl Scheduler {
         while !rest.is_empty() {
             let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
             let tasks = rest.iter().take(batch).cloned().collect();
-            let results = match self.commit(FrameworkChange::Launch { job, epoch, tasks }).await {
+            let results = match self
+                .commit(caller, FrameworkChange::Launch { job, epoch, tasks })
+                .await
+            {
                 Ok(Reply::Launched(results)) => results,
                 Ok(_) => return Err(Problem::internal("unexpected reply to a launch")),
                 Err(problem) if problem.status == StatusCode::PAYLOAD_TOO_LARGE && batch > 1 => {
@@ -156,7 +162,7 @@ impl Scheduler {
 /// The checks that apply can't make. Subtracts a valid task from what its offers have `left`.
 fn check(
     state: &State,
-    own: &Subscription,
+    (own, caller): (&Subscription, &Caller),
     task: &TaskInfo,
     name: &NodeName,
     left: &mut Capacity,
@@ -171,10 +177,10 @@ fn check(
     let node = state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
     let spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
     let mut spec = format::to_stored(spec, state.format());
-    admission::check_jobs(&own.caller, state, Verb::Write, std::slice::from_ref(&spec))
-        .inspect_err(audit_denial)
+    admission::check_jobs(caller, state, Verb::Write, std::slice::from_ref(&spec))
+        .inspect_err(|problem| audit_denial(caller, problem))
         .map_err(|problem| Invalid(problem.detail))?;
-    admission::allow_existing(&own.caller, state, &mut spec);
+    admission::allow_existing(caller, state, &mut spec);
     let mut rest = left.clone();
     rest.take(&spec).map_err(Invalid)?;
     if let Some(refusal) = refusal_when_empty(state, &spec, node) {

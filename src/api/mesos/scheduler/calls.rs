@@ -102,15 +102,16 @@ impl Scheduler {
         };
         let call = call.map_err(Problem::bad_request)?;
         if let CallKind::Subscribe { info, suppressed, secret } = call.kind {
-            let caller = match secret.filter(|_| own.is_none()) {
-                Some(secret) => listener.identify(&caller, &secret).await,
+            // A server without tokens tracks no connections, and ignores the secret.
+            let connection = parts.extensions.get::<Arc<TrackedConnection>>().cloned();
+            let caller = match secret.filter(|_| own.is_none()).zip(connection.as_deref()) {
+                Some((secret, connection)) => listener.identify(&caller, connection, secret).await,
                 None => caller,
             };
             let project = authorize(&caller, &info)?;
             let change = FrameworkChange::Subscribe { id: call.framework_id, project, info };
-            let connection = parts.extensions.get().cloned();
-            let subscribe = self.subscribe(listener, (&caller, connection), change, suppressed);
-            return as_subscriber(&caller, subscribe).await;
+            let caller = as_subscriber(&caller, &caller);
+            return self.subscribe(listener, (&caller, connection), change, suppressed).await;
         }
         let own = own.filter(|own| call.framework_id.as_ref() == Some(&own.framework.id));
         let own = own.ok_or_else(not_subscribed)?;
@@ -118,7 +119,7 @@ impl Scheduler {
         if let Some(owner) = parts.extensions.get::<ConnectionOwner>() {
             owner.set(Arc::downgrade(&own));
         }
-        as_subscriber(&own.caller, self.execute(&own, call.kind)).await?;
+        self.execute(&own, &as_subscriber(&own.caller, &caller), call.kind).await?;
         Ok(StatusCode::ACCEPTED.into_response())
     }
 
@@ -140,8 +141,12 @@ impl Scheduler {
     }
 
     /// Proposes a change, and waits until this server's state has it.
-    pub(super) async fn commit(&self, change: FrameworkChange) -> Result<Reply, Problem> {
-        let committed = self.context.propose(None, change.into()).await?;
+    pub(super) async fn commit(
+        &self,
+        caller: &Caller,
+        change: FrameworkChange,
+    ) -> Result<Reply, Problem> {
+        let committed = self.context.propose(caller, None, change.into()).await?;
         self.wait_until_applied(committed.index).await;
         Ok(committed.reply)
     }
@@ -153,7 +158,7 @@ impl Scheduler {
         change: FrameworkChange,
         is_suppressed: bool,
     ) -> Result<Response, Problem> {
-        let slot = self.context.stream_slot()?;
+        let slot = self.context.stream_slot(caller)?;
         let stream_id =
             crate::auth::secret::random().map_err(|why| Problem::internal(why.to_string()))?;
         let _subscribing = self.subscribing.lock().await;
@@ -167,7 +172,7 @@ impl Scheduler {
             return Err(Problem::unavailable("too_many_streams", detail));
         }
         let events = EventSender::default();
-        match self.commit(change).await {
+        match self.commit(caller, change).await {
             Ok(Reply::Subscribed { job, epoch }) => {
                 let (mut all, state) = (self.lock(), self.state());
                 let framework = state.active_framework(&job).filter(|one| one.epoch == epoch);
@@ -206,11 +211,16 @@ impl Scheduler {
         Ok((headers, Body::from_stream(body)).into_response())
     }
 
-    async fn execute(&self, own: &Subscription, call: CallKind) -> Result<(), Problem> {
+    async fn execute(
+        &self,
+        own: &Subscription,
+        caller: &Caller,
+        call: CallKind,
+    ) -> Result<(), Problem> {
         let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
         match call {
             CallKind::Accept { offers, tasks, refuse } if !tasks.is_empty() => {
-                self.accept(own, &offers, tasks, refuse).await?;
+                self.accept(own, caller, &offers, tasks, refuse).await?;
             }
             CallKind::Accept { offers, refuse, .. } | CallKind::Decline { offers, refuse } => {
                 self.decline(own, &offers, refuse);
@@ -220,12 +230,12 @@ impl Scheduler {
                 self.lock().pool.revive(epoch);
             }
             CallKind::Suppress => own.is_suppressed.store(true, Ordering::Relaxed),
-            CallKind::Kill { task } => self.kill(own, task).await?,
+            CallKind::Kill { task } => self.kill(own, caller, task).await?,
             CallKind::Acknowledge { task, uuid } => self.acknowledge(own, &task, &uuid).await?,
             CallKind::Reconcile { tasks } => self.reconcile(own, &tasks).await?,
             CallKind::Teardown => {
                 own.is_leaving.store(true, Ordering::Relaxed);
-                self.commit(FrameworkChange::Teardown { job, epoch }).await?;
+                self.commit(caller, FrameworkChange::Teardown { job, epoch }).await?;
                 own.events.close();
             }
             // Mesos' allocator ignores requests too.
@@ -244,11 +254,11 @@ impl Scheduler {
         );
     }
 
-    async fn kill(&self, own: &Subscription, task: String) -> Result<(), Problem> {
+    async fn kill(&self, own: &Subscription, caller: &Caller, task: String) -> Result<(), Problem> {
         let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
         let is_open = |state: Arc<State>| state.frameworks().task(&job, &task).is_some();
         if is_open(self.state()) || is_open(self.state_after_launches(own).await?) {
-            match self.commit(FrameworkChange::Kill { job, epoch, task }).await {
+            match self.commit(caller, FrameworkChange::Kill { job, epoch, task }).await {
                 // Its end was acknowledged meanwhile.
                 Err(problem) if problem.status == StatusCode::NOT_FOUND => Ok(()),
                 other => other.map(drop),
