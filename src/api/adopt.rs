@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State as Extracted;
 
-use super::admission::{allow_existing, check_jobs};
+use super::admission::{MissingSecret, admit_one};
 use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{NoIdempotencyKey, Params, PathParam, SizedJsonBody};
@@ -16,14 +16,13 @@ use super::view::adopt::{AdoptReply, AdoptRequest, AdoptTask, AdoptedTask, Refus
 use super::view::query::ProjectWrite;
 use crate::jobfile::{self, Format};
 use crate::limits::{ADOPT_TASKS_MAX, MESOS_TASK_ID_CHARS_MAX};
-use crate::model::access::Verb;
 use crate::model::job::{JobSpec, Protocol};
 use crate::model::name::{JobId, JobName, NodeName};
 use crate::model::node::Node;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{FindRequest, FoundContainer, SessionRequest};
-use crate::state::{Adoption, Command, Reply, State, format};
+use crate::state::{Adoption, Command, Reply, State};
 
 pub(crate) const ROUTES: &[Route] = &[route!(adopt_job, Write, Job, Project)];
 
@@ -47,12 +46,10 @@ pub(super) async fn adopt_job(
     let id = JobId { project: project(query.project.as_deref())?, name };
     let job = id.clone();
     let parsed = context.work.parse(bytes, move || parse_spec(&ask, &job).map(|spec| (spec, ask)));
-    let (mut spec, AdoptRequest { tasks, dry_run, .. }) = parsed.await??;
+    let (spec, AdoptRequest { tasks, dry_run, .. }) = parsed.await??;
     let view = context.newest().await?;
-    check_jobs(&caller, &view.state, Verb::Write, std::slice::from_ref(&spec))?;
-    allow_existing(&caller, &view.state, &mut spec);
-    view.state.secrets().check(&spec)?;
-    let spec = format::to_stored(spec, view.state.format());
+    let job = admit_one(&context, &caller, &view.state, spec, MissingSecret::Refuse).await?;
+    let spec = Arc::clone(&job);
     let state = view.state.clone();
     let (wanted, mut refused) = context.work.parse(bytes, move || locate(&state, tasks)).await?;
     let mut by_node: BTreeMap<NodeName, Vec<String>> = BTreeMap::new();
@@ -90,8 +87,9 @@ pub(super) async fn adopt_job(
     let (spec, adoptions, adopted, refused) = checked.await?;
     let mut version = 0;
     if !dry_run && refused.is_empty() {
-        let command = Command::AdoptJob { spec: Arc::new(spec), adoptions };
-        let Reply::Job { version: made, .. } = context.propose(&caller, None, command).await?.reply
+        let command = Command::AdoptJob { spec, adoptions };
+        let Reply::Job { version: made, .. } =
+            context.propose_jobs(&caller, None, command, &[job]).await?.reply
         else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
         };

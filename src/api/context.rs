@@ -11,13 +11,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
+use super::admission::{self, AdmittedJob};
 use super::agents::Agents;
 use super::audit;
 use super::error::Problem;
 use super::gauges::GaugeSources;
 use super::guard::{ApiRateLimiter, Caller, RatePermit, https_required};
 use super::live::LiveHub;
-use super::policies;
 use super::program::Upgrades;
 use super::traces::CommitSpan;
 use super::view::query::ConsistencyChoice;
@@ -198,9 +198,21 @@ impl Context {
         idempotency_key: Option<String>,
         command: Command,
     ) -> Result<CommittedReply, Problem> {
+        self.propose_jobs(caller, idempotency_key, command, &[]).await
+    }
+
+    /// Like [`Self::propose`], for a command with jobs: each has to be one of `admitted`.
+    pub(super) async fn propose_jobs(
+        &self,
+        caller: &Caller,
+        idempotency_key: Option<String>,
+        command: Command,
+        admitted: &[AdmittedJob],
+    ) -> Result<CommittedReply, Problem> {
+        admission::require_admitted(&command, admitted)?;
         let jobs = audit::record_proposal(&caller.audit, &command);
         if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
-            policies::scan(self, spec).await?;
+            admission::scan(self, spec).await?;
         }
         let request = match idempotency_key {
             Some(key) => Request::idempotent(key, command)

@@ -36,8 +36,12 @@ pub(super) struct ImageChanges {
 impl ImageChanges {
     /// The job as it is submitted.
     pub(super) fn applied_to(&self, spec: JobSpec) -> JobSpec {
-        let has_effect = self.update.replace || self.update.pull;
-        JobSpec { image_update: has_effect.then(|| self.update.clone().into()), ..spec }
+        JobSpec { image_update: self.effective().map(Into::into), ..spec }
+    }
+
+    /// The update, unless it has no effect.
+    pub(super) fn effective(&self) -> Option<ImageUpdate> {
+        (self.update.replace || self.update.pull).then(|| self.update.clone())
     }
 
     fn add(&mut self, query: &NodeQuery, lookup: ImageLookup) {

@@ -16,11 +16,11 @@ use super::from_state::{expose, network_warnings, volume_warnings, workflow_warn
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
-use super::projects::change::check_exists;
 use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
 use super::view::query::PlanQuery;
 use super::work_queues;
+use crate::api::admission::check_exists;
 use crate::env::work::Cancellation;
 use crate::jobfile::writer;
 use crate::limits::PLAN_ROUNDS_MAX;

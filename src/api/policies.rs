@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
@@ -20,9 +19,8 @@ use super::permissions::{Route, route};
 use super::submit::JobFileBody;
 use super::work_queues;
 use crate::env::work::{Cancellation, Cancelled};
-use crate::limits::{API_PAGE_ROWS_MAX, SCAN_MS_MAX};
+use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::job::JobSpec;
 use crate::model::name::PolicyName;
 use crate::model::policy::Policy;
 use crate::state::policies::PolicyChange;
@@ -37,27 +35,6 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(remove_policy, Write, Policy, Cluster),
     route!(test_policies, Read, Policy, Body),
 ];
-
-/// How long a submission waits for verdicts: the longest scan timeout plus a leader change.
-const SCAN_TIMEOUT: Duration = Duration::from_millis(SCAN_MS_MAX + 5000);
-
-/// Requests scans of a job's new images from the leader, and waits for the verdicts.
-pub(super) async fn scan(context: &Context, spec: &Arc<JobSpec>) -> Result<(), Problem> {
-    let scans = context.consensus.views().borrow().state.scans_for(spec);
-    if scans.is_empty() {
-        return Ok(());
-    }
-    let ask = Command::ChangeRules(Box::new(PolicyChange::Ask(scans.clone())));
-    let index = context.consensus.propose(ask.into()).await?.index;
-    let mut views = context.consensus.views();
-    let judged = views.wait_for(|view| {
-        view.applied_index >= index
-            && !scans.iter().any(|one| view.state.rules().pending_scans().contains(one))
-    });
-    // Without a verdict, the submission is refused, and says for which one it waits.
-    let _ = tokio::time::timeout(SCAN_TIMEOUT, judged).await;
-    Ok(())
-}
 
 /// Policies: those of all projects first. With `?project=`, those that its jobs have to keep.
 #[utoipa::path(

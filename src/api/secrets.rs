@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::access::tokens::NO_STORE;
+use super::admission::check_password_file;
 use super::audit::details::{AuditDetails, flag, snapshot, with};
 use super::context::{Context, Indexed, project};
 use super::error::Problem;
@@ -14,17 +15,16 @@ use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, PathParam, body_w
 use super::guard::{Caller, ProjectScope};
 use super::page;
 use super::permissions::{Route, route};
-use super::projects::change::check_exists;
 use super::view::Page;
 use super::view::query::WriteHeaders;
 use super::view::secret::{
     ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
 };
+use crate::api::admission::check_exists;
 use crate::auth::keyring::key_name;
 use crate::limits::SECRET_BYTES_MAX;
 use crate::model::configuration::OnChange;
-use crate::model::htpasswd::PasswordFile;
-use crate::model::job::{JobKind, JobSpec};
+use crate::model::job::JobKind;
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::state::State as ClusterState;
 use crate::state::secrets::SecretChange;
@@ -162,35 +162,6 @@ pub(super) async fn write_secret(
     }
     let (version, changed) = (written.version, written.changed);
     Ok(Json(SecretWritten { version, changed, restarted, signalled }))
-}
-
-/// Refuses a secret for `auth.basic` that would lock out all users.
-fn check_password_file(id: &SecretId, value: &[u8], job: &JobSpec) -> Result<(), Problem> {
-    PasswordFile::parse(value).map(drop).map_err(|why| {
-        Problem::invalid(format!("secret {id}, the password file of job {}: {why}", job.id()))
-    })
-}
-
-pub(super) async fn check_password_files(
-    context: &Context,
-    state: &crate::state::State,
-    jobs: &[JobSpec],
-) -> Result<(), Problem> {
-    let mut users = std::collections::BTreeMap::new();
-    for job in jobs {
-        users.extend(
-            job.password_secrets()
-                .map(|name| (SecretId { project: job.project.clone(), name: name.clone() }, job)),
-        );
-    }
-    for (id, job) in users {
-        check_password_file(
-            &id,
-            &context.vault.open(&id, state.secrets().newest(&id)?).await?,
-            job,
-        )?;
-    }
-    Ok(())
 }
 
 /// Removes a secret with all its versions, unless a job takes it.

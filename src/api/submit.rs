@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
 
-use super::admission::{allow_existing, check_jobs};
+use super::admission::{MissingSecret, admit};
 use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
@@ -15,12 +15,10 @@ use super::from_state::{expose, network_warnings, volume_warnings, workflow_warn
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
 use super::permissions::{Route, route};
-use super::projects::change::check_exists;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::jobfile::{self, Format};
 use crate::limits::IDEMPOTENCY_KEY_CHARS_MAX;
-use crate::model::access::Verb;
 use crate::model::alert::{RuleFile, RuleFileId};
 use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
@@ -28,7 +26,7 @@ use crate::model::name::ProjectName;
 use crate::model::policy::Policy;
 use crate::server::alerts::read_rule_file;
 use crate::state::dependencies::cycle_message;
-use crate::state::{Command, Reply, format};
+use crate::state::{Command, Reply};
 
 pub(crate) const ROUTES: &[Route] = &[route!(submit_jobs, Write, Job, Body)];
 
@@ -140,7 +138,7 @@ pub(super) async fn submit_jobs(
     file: JobFileBody,
 ) -> Result<Json<SubmitReply>, Problem> {
     let bytes = file.body.len();
-    let mut jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
     // What they are checked against may have been written just now, at another server.
     let is_limited = !caller.may_all();
     let takes = |job: &JobSpec| {
@@ -151,10 +149,7 @@ pub(super) async fn submit_jobs(
     } else {
         context.consensus.views().borrow().state.clone()
     };
-    check_jobs(&caller, &state, Verb::Write, &jobs)?;
-    jobs.iter_mut().for_each(|job| allow_existing(&caller, &state, job));
-    jobs.iter().try_for_each(|job| state.secrets().check(job))?;
-    super::secrets::check_password_files(&context, &state, &jobs).await?;
+    let admitted = admit(&context, &caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
     if query.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(
             "?if_version= requires a job file with one job; this one has several",
@@ -178,9 +173,6 @@ pub(super) async fn submit_jobs(
         }
     });
     let (mut jobs, of_file) = checked.await??;
-    for job in &jobs {
-        check_exists(&context, &caller, &job.project).await?;
-    }
     let several = jobs.len() > 1;
     if several {
         // What their projects refuse is found before the first is submitted.
@@ -196,22 +188,25 @@ pub(super) async fn submit_jobs(
         vec![ImageChanges::default(); jobs.len()]
     };
     let order = topological_ranks(&jobs);
-    let mut jobs: Vec<_> = jobs.into_iter().enumerate().collect();
+    let mut jobs: Vec<_> = admitted.into_iter().enumerate().collect();
     jobs.sort_by_key(|(_, spec)| order.get(&spec.id()).copied());
     let mut submitted = Vec::with_capacity(jobs.len());
-    for (i, spec) in jobs {
-        let spec = Arc::new(images[i].applied_to(to_stored_format(&context, spec).await?));
+    for (i, job) in jobs {
+        let admitted = [job.with_image_update(images[i].effective())];
+        let spec = Arc::clone(&admitted[0]);
         let key = key.as_ref().map(|key| if several { key_of_part(key, i) } else { key.clone() });
         let command = Command::SubmitJob { spec: spec.clone(), if_version: query.if_version };
-        let outcome = context.propose(&caller, key, command).await.map_err(|mut problem| {
-            let done: Vec<&str> =
-                submitted.iter().map(|(_, job): &(_, SubmittedJob)| job.job.as_str()).collect();
-            if !done.is_empty() {
-                let done = done.join(", ");
-                problem.detail = format!("{}; already submitted: {done}", problem.detail);
-            }
-            problem
-        })?;
+        let outcome = context.propose_jobs(&caller, key, command, &admitted).await.map_err(
+            |mut problem| {
+                let done: Vec<&str> =
+                    submitted.iter().map(|(_, job): &(_, SubmittedJob)| job.job.as_str()).collect();
+                if !done.is_empty() {
+                    let done = done.join(", ");
+                    problem.detail = format!("{}; already submitted: {done}", problem.detail);
+                }
+                problem
+            },
+        )?;
         let Reply::Job { version, changed } = outcome.reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
         };
@@ -232,18 +227,6 @@ pub(super) async fn submit_jobs(
     // As in the file.
     submitted.sort_by_key(|(i, _)| *i);
     Ok(Json(SubmitReply { jobs: submitted.into_iter().map(|(_, job)| job).collect() }))
-}
-
-/// The job in the cluster's log format, which is only certain in the newest state.
-pub(super) async fn to_stored_format(context: &Context, spec: JobSpec) -> Result<JobSpec, Problem> {
-    if spec.workflow.is_none()
-        && !spec.is_compose()
-        && !spec.needs_format_4()
-        && spec == spec.clone().in_format_1()
-    {
-        return Ok(spec);
-    }
-    Ok(format::to_stored(spec, context.newest().await?.state.format()))
 }
 
 /// Warnings need no linearizable read: nodes change at any time.

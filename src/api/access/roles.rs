@@ -7,13 +7,13 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::issuers::issuer_row;
+use crate::api::admission::check_exists;
 use crate::api::audit::details::{AuditDetails, with};
 use crate::api::context::{Context, Indexed, only_project};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::guard::Caller;
 use crate::api::permissions::{Route, route};
-use crate::api::projects::change::check_exists;
 use crate::api::view::Page;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{BindingRow, RoleRequest, RoleRow};

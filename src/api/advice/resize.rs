@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::State;
 use serde_json::{Value, json};
 
-use crate::api::admission::check_jobs;
+use crate::api::admission::{MissingSecret, admit_one, check_jobs};
 use crate::api::context::{Context, project};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, Params, PathParam};
@@ -71,10 +71,13 @@ pub(super) async fn resize_job(
 ) -> Result<Json<JobChanged>, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let state = context.newest().await?.state;
-    let (spec, command) = prepare(&state, &id, &request)?;
-    check_jobs(&caller, &state, Verb::Write, std::slice::from_ref(&*spec))?;
-    state.secrets().check(&spec)?;
-    job_changed_reply(id, context.propose(&caller, key, command).await?.reply)
+    let (spec, mut command) = prepare(&state, &id, &request)?;
+    let job = admit_one(&context, &caller, &state, (*spec).clone(), MissingSecret::Refuse).await?;
+    let job = job.without_new_claims();
+    if let Command::ResizeJob { spec, .. } = &mut command {
+        *spec = Arc::clone(&job);
+    }
+    job_changed_reply(id, context.propose_jobs(&caller, key, command, &[job]).await?.reply)
 }
 
 /// Builds on the version that the request names, so that a retry is the same command. Apply checks

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::api::admission::check_exists;
 use crate::api::audit::details::AuditDetails;
 use crate::api::context::{Context, only_project};
 use crate::api::error::Problem;
@@ -15,7 +16,6 @@ use crate::api::extract::{IdempotencyKey, Params, PathParam};
 use crate::api::guard::Caller;
 use crate::api::measurements::reader::{history, millis, run_in_queue};
 use crate::api::permissions::{Route, route};
-use crate::api::projects::change::check_exists;
 use crate::api::submit::JobFileBody;
 use crate::api::work_queues::{READ_TIMEOUT, panicked, timed_out};
 use crate::model::access::{Kind, Permission, Verb};

@@ -16,16 +16,15 @@ use super::draft::{DeploymentDraft, FinishedDraft};
 use super::listener::MarathonListener;
 use super::plans;
 use super::reply::{MarathonError, StartedDeployment};
+use crate::api::admission::{self, AdmittedJob, MissingSecret};
 use crate::api::context::{Context, blocking};
 use crate::api::extract::{body_within, pairs_of};
 use crate::api::guard::Caller;
-use crate::api::policies;
-use crate::api::projects::change::check_exists;
 use crate::limits::{API_SMALL_BODY_BYTES, MARATHON_BODY_BYTES_MAX};
 use crate::model::access::Verb;
 use crate::model::reason::legacy;
 use crate::state::JobChange;
-use crate::state::marathon::MarathonChange;
+use crate::state::marathon::{MarathonChange, MarathonDeploy};
 
 /// How often a change is drafted again after a conflict with a concurrent one. Internal.
 const DRAFTS_MAX: usize = 64;
@@ -222,14 +221,12 @@ impl MarathonCall {
         };
         for _ in 0..DRAFTS_MAX {
             let turn = self.listener.draft_lock.lock().await;
-            let (outcome, FinishedDraft { deploy, version, warnings, needs_scan: scans }) =
+            let (outcome, FinishedDraft { mut deploy, version, warnings, needs_scan: scans }) =
                 match first.take() {
                     Some(drafted) => drafted,
                     None => self.draft(edit.clone()).await?,
                 };
-            if deploy.writes.iter().any(|write| write.if_version == 0) {
-                check_exists(context, &self.caller, &deploy.plan.project).await?;
-            }
+            let admitted = self.admit(&mut deploy).await?;
             // Other changes don't wait for a scanner.
             let _turn = Some(turn).filter(|_| !scans);
             let targets: Vec<_> =
@@ -237,10 +234,13 @@ impl MarathonCall {
             for target in
                 targets.iter().filter(|target| scans && target.change == JobChange::Updated)
             {
-                policies::scan(context, &target.spec).await?;
+                admission::scan(context, &target.spec).await?;
             }
             let id = plans::id(context.consensus.cluster_id(), deploy.plan.number);
-            match context.propose(&self.caller, None, MarathonChange::Deploy(deploy).into()).await {
+            match context
+                .propose_jobs(&self.caller, None, MarathonChange::Deploy(deploy).into(), &admitted)
+                .await
+            {
                 Ok(_) => {
                     return Ok((outcome, StartedDeployment { id, version, warnings, targets }));
                 }
@@ -249,6 +249,21 @@ impl MarathonCall {
             }
         }
         Err(MarathonError::conflict(legacy::OUTDATED))
+    }
+
+    /// Replaces the new definitions of a deployment by their admitted jobs.
+    async fn admit(&self, deploy: &mut MarathonDeploy) -> Result<Vec<AdmittedJob>, MarathonError> {
+        let new = deploy.writes.iter_mut().filter(|write| admission::is_new_definition(write));
+        let targets: Vec<_> = new.filter_map(|write| write.after.as_mut()).collect();
+        let jobs = targets.iter().map(|target| (*target.spec).clone()).collect();
+        let context = self.context();
+        let state = context.consensus.views().borrow().state.clone();
+        let admitted =
+            admission::admit(context, &self.caller, &state, jobs, MissingSecret::Wait).await?;
+        for (target, job) in targets.into_iter().zip(&admitted) {
+            target.spec = Arc::clone(job);
+        }
+        Ok(admitted)
     }
 
     /// Proposes a change that is not a deployment.

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::request::{check_label_names, check_matchers, duration, owner};
+use crate::api::admission::check_exists;
 use crate::context::{Context, Indexed};
 use crate::error::Problem;
 use crate::extract::{IdempotencyKey, JsonBody, NoIdempotencyKey, Params, PathParam};
@@ -19,7 +20,6 @@ use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::privileges::Privilege;
 use crate::model::time::Millis;
 use crate::permissions::{Route, route};
-use crate::projects::change::check_exists;
 use crate::server::notifications::{check_destination, open_destination, send_test};
 use crate::server::secrets::vault::VaultError;
 use crate::state::State as ClusterState;

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::request::{WRITE, check_matchers, check_text, duration, owner};
+use crate::api::admission::check_exists;
 use crate::context::{Context, Indexed, blocking};
 use crate::error::Problem;
 use crate::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
@@ -14,7 +15,6 @@ use crate::guard::{Caller, ProjectScope};
 use crate::model::notification::Silence;
 use crate::model::time::Millis;
 use crate::permissions::{Route, route};
-use crate::projects::change::check_exists;
 use crate::state::State as ClusterState;
 use crate::state::notifications::NotificationChange;
 use crate::view::Page;

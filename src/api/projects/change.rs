@@ -20,7 +20,6 @@ use crate::model::name::ProjectName;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::{Measure, QuotaEdit};
 use crate::state::Command;
-use crate::state::format::SECOND;
 use crate::state::projects::ProjectChange;
 use crate::view::project::{Amount, DeleteProject, PauseProject, ProjectRequest, ProjectRow};
 use crate::view::query::WriteHeaders;
@@ -97,29 +96,6 @@ async fn change(
     let state = context.newest().await?.state;
     let known = state.projects().get(&name).ok_or_else(|| Problem::not_found("project", &name))?;
     Ok(Json(project::row(&state, known, state.capacity())))
-}
-
-/// Refuses a caller who names a project that does not exist, and may not create it.
-pub(crate) async fn check_exists(
-    context: &Context,
-    caller: &Caller,
-    name: &ProjectName,
-) -> Result<(), Problem> {
-    let Err(problem) = caller.needs(Permission::new(Verb::Write, Kind::Project), None) else {
-        return Ok(());
-    };
-    let exists = |state: &crate::state::State| {
-        state.format() < SECOND || state.projects().get(name).is_some()
-    };
-    let is_known = exists(&context.consensus.views().borrow().state);
-    if is_known || exists(&context.newest().await?.state) {
-        return Ok(());
-    }
-    let detail = format!(
-        "there is no project {name}, and creating one needs write:project; check its name, or ask an \
-         administrator for: orch project create {name}"
-    );
-    Err(Problem { detail, ..problem })
 }
 
 /// Refuses a caller who may not read a template, or give its members their roles in `name`.

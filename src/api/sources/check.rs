@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use super::identity::{self, WRITE_POLICY};
 use super::networks;
 use super::repository::CommitContents;
-use crate::admission::{allow_existing, check_jobs, check_readers_in};
+use crate::admission::{
+    AdmittedJob, MissingSecret, admit_one, allow_existing, check_jobs, check_readers_in,
+};
 use crate::context::Context;
 use crate::env::work::Cancellation;
 use crate::error::{Problem, UNCHECKED};
@@ -22,7 +24,6 @@ use crate::model::policy::ScanVerdict;
 use crate::model::source::{ItemKey, SourceId, SyncProblem};
 use crate::model::time::Timestamp;
 use crate::planner::sources::{SyncChanges, changes};
-use crate::secrets::check_password_files;
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Command, Stamp, State};
@@ -42,6 +43,8 @@ pub(super) struct SyncPlan {
     pub(super) rows: Vec<SourceDiffRow>,
     pub(super) blocked: bool,
     pub(super) problems: Vec<SyncProblem>,
+    /// The jobs of `writes`.
+    pub(super) admitted: Vec<AdmittedJob>,
     pub(super) warnings: Vec<String>,
     /// The jobs for which it has assumed that scanners allow them.
     pub(super) unscanned: Vec<Arc<JobSpec>>,
@@ -69,16 +72,21 @@ pub(super) async fn plan(
         plan: SyncPlan::default(),
     };
     let (timeout, tried) = (("the check of the commit", "divide the source"), contents.clone());
-    let mut plan = work_queues::read(&context.work.commits, timeout, move |cancellation| {
-        trial.run(&tried, cancellation)
-    })
-    .await?;
-    for write in &plan.writes {
-        if let WriteAction::Put(ItemContent::Job(spec)) = &write.action
-            && let Err(problem) =
-                check_password_files(context, state, std::slice::from_ref(&**spec)).await
-        {
-            plan.problems.push(contents.problem(&write.key, problem.detail));
+    let caller = trial.caller.clone();
+    let (mut plan, after) =
+        work_queues::read(&context.work.commits, timeout, move |cancellation| {
+            let mut trial = trial;
+            Ok((trial.run(&tried, cancellation)?, trial.state))
+        })
+        .await?;
+    for write in &mut plan.writes {
+        let WriteAction::Put(ItemContent::Job(spec)) = &mut write.action else { continue };
+        match admit_one(context, &caller, &after, (**spec).clone(), MissingSecret::Refuse).await {
+            Ok(job) => {
+                *spec = Arc::clone(&job);
+                plan.admitted.push(job);
+            }
+            Err(problem) => plan.problems.push(contents.problem(&write.key, problem.detail)),
         }
     }
     Ok(plan)
@@ -96,18 +104,21 @@ struct CommitTrial {
 
 impl CommitTrial {
     fn run(
-        mut self,
+        &mut self,
         contents: &CommitContents,
         cancellation: &Cancellation,
     ) -> Result<SyncPlan, Problem> {
         if !contents.problems.is_empty() {
-            return Ok(SyncPlan { problems: contents.problems.clone(), ..self.plan });
+            return Ok(SyncPlan {
+                problems: contents.problems.clone(),
+                ..std::mem::take(&mut self.plan)
+            });
         }
         let before = self.state.clone();
         let planned =
             changes(&before, &self.id, &self.source, &contents.commit.id, &contents.wanted);
         if let Some(problem) = self.unread_problem(contents, &planned) {
-            return Ok(SyncPlan { problems: vec![problem], ..self.plan });
+            return Ok(SyncPlan { problems: vec![problem], ..std::mem::take(&mut self.plan) });
         }
         let mut pending = planned.writes;
         // A diff lists all that `sync --prune` would remove.
@@ -149,7 +160,7 @@ impl CommitTrial {
         self.warn_of_references();
         let shown = self.plan.writes.iter().chain(&orphans);
         let rows = shown.filter_map(|write| self.row(&before, contents, write));
-        Ok(SyncPlan { rows: rows.collect(), ..self.plan })
+        Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
     }
 
     /// Adds the warnings that depend on other jobs, once the state has all of the commit.

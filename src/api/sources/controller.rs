@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::{poll, previews, sync};
+use crate::admission::{AdmittedJob, require_admitted};
 use crate::consensus::CommittedReply;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::context::Context;
@@ -124,9 +125,21 @@ impl SourceWorker {
         source: &Source,
         step: SyncStep,
     ) -> Result<CommittedReply, Problem> {
+        self.step_with_jobs(source, step, &[]).await
+    }
+
+    /// The same for a step that writes jobs.
+    pub(super) async fn step_with_jobs(
+        &self,
+        source: &Source,
+        step: SyncStep,
+        admitted: &[AdmittedJob],
+    ) -> Result<CommittedReply, Problem> {
         let action = SourceAction::Step(SyncFence { term: self.term, epoch: source.epoch }, step);
+        let command = action.on(&self.id);
+        require_admitted(&command, admitted)?;
         let consensus = &self.context.consensus;
-        let done = consensus.propose(action.on(&self.id).into()).await?;
+        let done = consensus.propose(command.into()).await?;
         drop(consensus.views().wait_for(|view| view.applied_index >= done.index).await);
         Ok(done)
     }

@@ -13,6 +13,8 @@ use super::check::{self, SyncPlan};
 use super::controller::{SourceWorker, TICK};
 use super::repository::{CommitContents, Repository};
 use super::{find, one_line};
+use crate::admission::AdmittedJob;
+use crate::admission::scan;
 use crate::context::blocking;
 use crate::env::retry::Backoff;
 use crate::error::{Problem, UNCHECKED};
@@ -21,7 +23,6 @@ use crate::model::source::{
     ItemKey, SourceCommit, SourceSpec, SyncCause, SyncProblem, SyncRecord, SyncState,
 };
 use crate::planner::sources::{NextSync, health_step, is_repeated_failure, next_sync};
-use crate::policies::scan;
 use crate::state::sources::{ItemWrite, Source, SyncStep};
 use crate::state::{Command, Reply, codec};
 use crate::variables::check_change;
@@ -152,7 +153,9 @@ impl SyncLoop {
             worker.step(source, SyncStep::Record(Arc::new(record.clone()))).await?;
             let mut done = 0;
             while done < plan.writes.len() && plan.problems.is_empty() {
-                match write_batch(worker, source, &record, &plan.writes[done..]).await {
+                match write_batch(worker, source, &record, (&plan.writes[done..], &plan.admitted))
+                    .await
+                {
                     Ok(count) => done += count,
                     Err(why) if why.status.is_server_error() => return Err(why),
                     Err(why) => {
@@ -202,7 +205,7 @@ async fn write_batch(
     worker: &SourceWorker,
     source: &Source,
     record: &SyncRecord,
-    writes: &[ItemWrite],
+    (writes, admitted): (&[ItemWrite], &[AdmittedJob]),
 ) -> Result<usize, Problem> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for write in writes.iter().take(SYNC_WRITES_MAX) {
@@ -214,7 +217,10 @@ async fn write_batch(
     }
     let mut checks = 0;
     let done = loop {
-        match worker.step(source, SyncStep::Write(record.number, batch.clone())).await {
+        match worker
+            .step_with_jobs(source, SyncStep::Write(record.number, batch.clone()), admitted)
+            .await
+        {
             Err(why) if why.code == UNCHECKED && checks < CHECK_ATTEMPTS => checks += 1,
             done => break done?,
         }

@@ -10,19 +10,19 @@ use serde_json::json;
 
 use super::Scheduler;
 use super::subscriptions::Subscription;
+use crate::api::admission;
+use crate::api::admission::{AdmittedJob, MissingSecret};
 use crate::api::error::Problem;
 use crate::api::guard::Caller;
 use crate::api::mesos::listener::audit_denial;
-use crate::api::{admission, policies};
 use crate::limits::LAUNCH_TASKS_MAX;
-use crate::model::access::Verb;
 use crate::model::framework::OfferId;
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::planner::offers::Capacity;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
-use crate::state::{Reply, State, format};
+use crate::state::{Reply, State};
 
 /// One invalid task of a framework is logged in this time.
 const LOG_INTERVAL: Millis = Millis::from_secs(10);
@@ -62,10 +62,16 @@ impl Scheduler {
         let mut guard = LaunchGuard(Some(own));
         let (mut launched, mut refused) = (Vec::new(), Vec::new());
         for tasks in tasks.chunks(LAUNCH_TASKS_MAX) {
-            let (state, mut valid) = (self.state(), Vec::new());
+            let state = self.state();
+            let mut valid = Vec::new();
+            let mut admitted = Vec::new();
             for task in tasks {
-                match check(&state, (own, caller), task, &node, &mut left) {
-                    Ok(launch) => valid.push(launch),
+                match self.check(&state, (own, caller), task, &node, &mut left).await {
+                    Ok(job) => {
+                        let spec = Arc::clone(&job);
+                        valid.push(TaskLaunch { id: task.id.clone(), node: node.clone(), spec });
+                        admitted.push(job);
+                    }
                     Err(why) => {
                         refused.push(&task.id);
                         self.refuse(own, &task.id, &task.agent, why);
@@ -73,7 +79,7 @@ impl Scheduler {
                 }
             }
             drop(state);
-            if !self.launch(own, caller, &valid, &mut launched).await? {
+            if !self.launch(own, caller, (&valid, &admitted), &mut launched).await? {
                 // The framework has not declined what it could not get.
                 refuse = Millis(0);
             }
@@ -109,19 +115,19 @@ impl Scheduler {
         &self,
         own: &Subscription,
         caller: &Caller,
-        mut rest: &[TaskLaunch],
+        (mut rest, admitted): (&[TaskLaunch], &[AdmittedJob]),
         launched: &mut Vec<String>,
     ) -> Result<bool, Problem> {
         let image = |task: &TaskLaunch| task.spec.tasks.first().map(|task| task.runtime.clone());
         for same in rest.chunk_by(|one, other| image(one) == image(other)) {
-            policies::scan(&self.context, &same[0].spec).await?;
+            admission::scan(&self.context, &same[0].spec).await?;
         }
         let (mut batch, mut was_free) = (rest.len(), true);
         while !rest.is_empty() {
             let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
             let tasks = rest.iter().take(batch).cloned().collect();
             let results = match self
-                .commit(caller, FrameworkChange::Launch { job, epoch, tasks })
+                .commit_jobs(caller, FrameworkChange::Launch { job, epoch, tasks }, admitted)
                 .await
             {
                 Ok(Reply::Launched(results)) => results,
@@ -144,6 +150,38 @@ impl Scheduler {
         Ok(was_free)
     }
 
+    /// The checks that apply can't make. Subtracts a valid task from what its offers have `left`.
+    async fn check(
+        &self,
+        state: &State,
+        (own, caller): (&Subscription, &Caller),
+        task: &TaskInfo,
+        name: &NodeName,
+        left: &mut Capacity,
+    ) -> Result<AdmittedJob, LaunchRefusal> {
+        use LaunchRefusal::{Invalid, Unavailable};
+        if task.agent != name.as_str() {
+            return Err(Invalid(format!(
+                "agent_id: {:?} is not that of the offer; use {name}",
+                task.agent
+            )));
+        }
+        let node =
+            state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
+        let spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
+        let spec = admission::admit_one(&self.context, caller, state, spec, MissingSecret::Refuse)
+            .await
+            .inspect_err(|problem| audit_denial(caller, problem))
+            .map_err(|problem| Invalid(problem.detail))?;
+        let mut rest = left.clone();
+        rest.take(&spec).map_err(Invalid)?;
+        if let Some(refusal) = refusal_when_empty(state, &spec, node) {
+            return Err(Invalid(format!("node {name} can't run the task: {refusal}")));
+        }
+        *left = rest;
+        Ok(spec)
+    }
+
     fn refuse(&self, own: &Subscription, task: &str, agent: &str, why: LaunchRefusal) {
         let (state, reason, message) = match why {
             LaunchRefusal::Invalid(why) => (TaskState::Error, "REASON_TASK_INVALID", why),
@@ -157,35 +195,4 @@ impl Scheduler {
         }
         own.send_update(&TaskStatus::from_master(task, Some(agent), state, reason, message, now));
     }
-}
-
-/// The checks that apply can't make. Subtracts a valid task from what its offers have `left`.
-fn check(
-    state: &State,
-    (own, caller): (&Subscription, &Caller),
-    task: &TaskInfo,
-    name: &NodeName,
-    left: &mut Capacity,
-) -> Result<TaskLaunch, LaunchRefusal> {
-    use LaunchRefusal::{Invalid, Unavailable};
-    if task.agent != name.as_str() {
-        return Err(Invalid(format!(
-            "agent_id: {:?} is not that of the offer; use {name}",
-            task.agent
-        )));
-    }
-    let node = state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
-    let spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
-    let mut spec = format::to_stored(spec, state.format());
-    admission::check_jobs(caller, state, Verb::Write, std::slice::from_ref(&spec))
-        .inspect_err(|problem| audit_denial(caller, problem))
-        .map_err(|problem| Invalid(problem.detail))?;
-    admission::allow_existing(caller, state, &mut spec);
-    let mut rest = left.clone();
-    rest.take(&spec).map_err(Invalid)?;
-    if let Some(refusal) = refusal_when_empty(state, &spec, node) {
-        return Err(Invalid(format!("node {name} can't run the task: {refusal}")));
-    }
-    *left = rest;
-    Ok(TaskLaunch { id: task.id.clone(), node: name.clone(), spec: Arc::new(spec) })
 }

@@ -19,6 +19,7 @@ use super::Scheduler;
 use super::stream::EventSender;
 use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
 use super::updates::final_uuid;
+use crate::api::admission::AdmittedJob;
 use crate::api::audit::details::AuditDetails;
 use crate::api::error::Problem;
 use crate::api::extract::{body_within, media_type};
@@ -146,7 +147,17 @@ impl Scheduler {
         caller: &Caller,
         change: FrameworkChange,
     ) -> Result<Reply, Problem> {
-        let committed = self.context.propose(caller, None, change.into()).await?;
+        self.commit_jobs(caller, change, &[]).await
+    }
+
+    /// The same for a change with tasks.
+    pub(super) async fn commit_jobs(
+        &self,
+        caller: &Caller,
+        change: FrameworkChange,
+        admitted: &[AdmittedJob],
+    ) -> Result<Reply, Problem> {
+        let committed = self.context.propose_jobs(caller, None, change.into(), admitted).await?;
         self.wait_until_applied(committed.index).await;
         Ok(committed.reply)
     }

@@ -1,11 +1,11 @@
-//! Admission checks: the permissions that a change of a job needs because of the job's powers,
+//! The permissions that a change of a job needs because of the job's powers,
 //! secrets and identity. Every request that changes what a job runs is checked here.
 
 use std::collections::BTreeSet;
 
-use super::context::{Context, blocking};
-use super::error::Problem;
-use super::guard::Caller;
+use crate::api::context::{Context, blocking};
+use crate::api::error::Problem;
+use crate::api::guard::Caller;
 use crate::model::access::Kind::{Job, Metrics, Secret, Topic, Variable};
 use crate::model::access::Permission;
 use crate::model::access::Verb::{self, Engine, Read, Use};
@@ -31,7 +31,7 @@ fn require_on_job(caller: &Caller, verb: Verb, job: &JobSpec) -> Result<(), Prob
 
 /// Refuses jobs that the caller may not submit: in another project, or with powers, secrets or an
 /// identity that the caller lacks.
-pub(super) fn check_jobs(
+pub(crate) fn check_jobs(
     caller: &Caller,
     state: &State,
     verb: Verb,
@@ -78,7 +78,7 @@ pub(super) fn check_jobs(
 }
 
 /// Refuses a query that is not valid, or whose results the caller may not read.
-pub(super) fn check_query(
+pub(crate) fn check_query(
     caller: &Caller,
     job: &JobSpec,
     key: &str,
@@ -100,7 +100,7 @@ pub(super) fn check_query(
 
 /// Refuses a command with more privileges than its task, unless the caller could submit `changed`:
 /// the job with the command's user and environment.
-pub(super) fn check_command(
+pub(crate) fn check_command(
     caller: &Caller,
     state: &State,
     job: &JobSpec,
@@ -124,7 +124,7 @@ pub(super) fn check_command(
 }
 
 /// Lets a job that is submitted use volumes and networks that exist already, if the caller may.
-pub(super) fn allow_existing(caller: &Caller, state: &State, job: &mut JobSpec) {
+pub(crate) fn allow_existing(caller: &Caller, state: &State, job: &mut JobSpec) {
     job.adopts_existing = state.ownership().is_active()
         && require_on_job(caller, Engine, job).is_ok()
         && names(job, false).keys().any(|name| name.kind.is_in_engine());
@@ -132,7 +132,7 @@ pub(super) fn allow_existing(caller: &Caller, state: &State, job: &mut JobSpec) 
 
 /// Refuses a rollback to a version with more privileges than the current one, unless the caller
 /// could grant them to a job.
-pub(super) fn check_rollback(caller: &Caller, state: &State, to: &JobSpec) -> Result<(), Problem> {
+pub(crate) fn check_rollback(caller: &Caller, state: &State, to: &JobSpec) -> Result<(), Problem> {
     let now = state.job(&to.id()).filter(|job| !job.purged).map(|job| job.spec());
     let has: BTreeSet<_> = now.map(|now| state.powers(now)).into_iter().flatten().collect();
     let takes: BTreeSet<_> = now.into_iter().flat_map(|now| now.secrets()).collect();
@@ -151,7 +151,7 @@ pub(super) fn check_rollback(caller: &Caller, state: &State, to: &JobSpec) -> Re
 
 /// Refuses the change of a variable that a job reads, unless the caller has that job's powers,
 /// secrets and identity: templates produce environment variables and files, and so can inject code.
-pub(super) async fn check_readers(
+pub(crate) async fn check_readers(
     context: &Context,
     caller: &Caller,
     key: &VariableKey,
@@ -165,7 +165,7 @@ pub(super) async fn check_readers(
 }
 
 /// Like [`check_readers`], in a given state.
-pub(super) fn check_readers_in(
+pub(crate) fn check_readers_in(
     caller: &Caller,
     state: &State,
     key: &VariableKey,
@@ -243,7 +243,7 @@ fn check_secrets<'n>(
 }
 
 /// Refuses a caller that lacks a permission of the roles that are bound to a job.
-pub(super) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Result<(), Problem> {
+pub(crate) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Result<(), Problem> {
     let what = format!("job {job}: its identity has");
     let bound = state.roles().of_subject(&Subject::Job(job.clone()));
     bound.iter().try_for_each(|granted| caller.needs_granted(granted, &what))

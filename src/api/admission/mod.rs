@@ -1,0 +1,14 @@
+//! Admission: what a change of a job is checked for before it is proposed, whichever protocol it
+//! comes by. Start at `jobs`.
+
+mod jobs;
+mod permissions;
+
+pub(crate) use self::jobs::{
+    AdmittedJob, MissingSecret, admit, admit_one, check_exists, check_password_file,
+    is_new_definition, require_admitted, scan,
+};
+pub(crate) use self::permissions::{
+    allow_existing, check_command, check_identity, check_jobs, check_readers, check_readers_in,
+    check_rollback,
+};
