@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State as Extracted;
+use axum::{Extension, Json};
 
-use super::admission::{MissingSecret, admit_one};
-use super::context::{Context, project};
-use super::error::Problem;
-use super::extract::{NoIdempotencyKey, Params, PathParam, SizedJsonBody};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::view::adopt::{AdoptReply, AdoptRequest, AdoptTask, AdoptedTask, RefusedTask};
 use super::view::query::ProjectWrite;
+use crate::control::admission::{MissingSecret, admit_one};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{NoIdempotencyKey, Params, PathParam, SizedJsonBody};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::jobfile::{self, Format};
 use crate::limits::{ADOPT_TASKS_MAX, MESOS_TASK_ID_CHARS_MAX};
 use crate::model::job::{JobSpec, Protocol};
@@ -37,12 +36,12 @@ pub(crate) const ROUTES: &[Route] = &[route!(adopt_job, Write, Job, Project)];
 )]
 pub(super) async fn adopt_job(
     Extracted(context): Extracted<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     NoIdempotencyKey: NoIdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<AdoptRequest>,
-) -> Result<Json<AdoptReply>, Problem> {
+) -> Result<Json<AdoptReply>, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let job = id.clone();
     let parsed = context.work.parse(bytes, move || parse_spec(&ask, &job).map(|spec| (spec, ask)));
@@ -91,7 +90,7 @@ pub(super) async fn adopt_job(
         let Reply::Job { version: made, .. } =
             context.propose_jobs(&caller, None, command, &[job]).await?.reply
         else {
-            return Err(Problem::internal("unexpected reply from the state machine (bug)"));
+            return Err(Problem::internal("unexpected reply from the state machine (bug)").into());
         };
         version = made;
     }

@@ -2,16 +2,15 @@
 
 use axum::extract::State;
 
-use super::context::{Context, Indexed, blocking};
-use super::error::Problem;
-use super::extract::{Params, PathParam};
 use super::from_state::allocation::{AllocationEntry, AllocationKey, RowBuilder, entries, status};
-use super::guard::ProjectScope;
 use super::page;
-use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::allocation::{AllocationRow, AllocationStatus};
 use super::view::query::{ListAllocations, Read};
+use crate::control::{Context, Problem, ProjectScope, blocking};
+use crate::http::extract::{ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, JobId, JobName, NodeName};
 use crate::state::State as ClusterState;
 
@@ -33,8 +32,8 @@ struct AllocationFilter {
 pub(super) async fn list_allocations(
     State(context): State<Context>,
     Params(query): Params<ListAllocations>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<AllocationRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<AllocationRow>>, ProblemResponse> {
     let ask: page::PageRequest<AllocationKey> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let parsed =
@@ -113,7 +112,7 @@ pub(super) async fn read_allocation(
     State(context): State<Context>,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<Read>,
-) -> Result<Indexed<AllocationStatus>, Problem> {
+) -> Result<Indexed<AllocationStatus>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let known = view.state.alloc(id).ok_or_else(|| Problem::not_found("allocation", id))?;
     Ok(Indexed(view.applied_index, status(&view.state, known)))

@@ -1,27 +1,26 @@
 //! `/v1/deployments`, and the job requests that start a deployment: rollback and restart.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
-use super::admission::{check_identity, check_rollback};
-use super::audit::details::AuditDetails;
-use super::context::{Context, Indexed, blocking, project};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, PathParam};
 use super::from_state::deployment;
-use super::guard::{Caller, ProjectScope};
 use super::jobs::job_changed_reply;
 use super::page;
-use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
+use crate::control::admission::{check_identity, check_rollback};
+use crate::control::{Caller, Context, Problem, blocking, project};
+use crate::http::extract::{
+    IdempotencyKey, ListScope, NoParams, OptionalJsonBody, Params, PathParam,
+};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
 use crate::state::Command;
-use crate::state::checks::StepChange;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_deployments, Read, Job, List),
@@ -34,13 +33,6 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(restart_job, Control, Job, Project),
 ];
 
-impl AuditDetails for StepChange {
-    /// No request proposes it.
-    fn audit_details(&self) -> serde_json::Value {
-        serde_json::Value::Null
-    }
-}
-
 /// Deployments, newest first. Only the last few of each job are kept.
 #[utoipa::path(
     get, path = "/v1/deployments", tag = "deployments", params(ListDeployments),
@@ -49,8 +41,8 @@ impl AuditDetails for StepChange {
 pub(super) async fn list_deployments(
     State(context): State<Context>,
     Params(query): Params<ListDeployments>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<DeploymentRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<DeploymentRow>>, ProblemResponse> {
     let ask: page::PageRequest<DeploymentId> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
@@ -88,8 +80,8 @@ pub(super) async fn read_deployment(
     State(context): State<Context>,
     PathParam(id): PathParam<DeploymentId>,
     Params(query): Params<Read>,
-) -> Result<Indexed<DeploymentRow>, Problem> {
-    read_row(&context, id, query.consistency).await
+) -> Result<Indexed<DeploymentRow>, ProblemResponse> {
+    Ok(read_row(&context, id, query.consistency).await?)
 }
 
 async fn read_row(
@@ -128,12 +120,12 @@ async fn write(
 )]
 pub(super) async fn promote_deployment(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Indexed<DeploymentRow>, Problem> {
-    write(&context, &caller, key, deployment, Command::PromoteDeployment { deployment }).await
+) -> Result<Indexed<DeploymentRow>, ProblemResponse> {
+    Ok(write(&context, &caller, key, deployment, Command::PromoteDeployment { deployment }).await?)
 }
 
 /// Pauses a deployment: replacements in progress finish, and no further replica is replaced.
@@ -144,13 +136,13 @@ pub(super) async fn promote_deployment(
 )]
 pub(super) async fn pause_deployment(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Indexed<DeploymentRow>, Problem> {
+) -> Result<Indexed<DeploymentRow>, ProblemResponse> {
     let command = Command::PauseDeployment { deployment, paused: true };
-    write(&context, &caller, key, deployment, command).await
+    Ok(write(&context, &caller, key, deployment, command).await?)
 }
 
 /// Resumes a paused deployment, or ends a manual pause among its steps. Its deadline starts again.
@@ -161,13 +153,13 @@ pub(super) async fn pause_deployment(
 )]
 pub(super) async fn resume_deployment(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Indexed<DeploymentRow>, Problem> {
+) -> Result<Indexed<DeploymentRow>, ProblemResponse> {
     let command = Command::PauseDeployment { deployment, paused: false };
-    write(&context, &caller, key, deployment, command).await
+    Ok(write(&context, &caller, key, deployment, command).await?)
 }
 
 /// Aborts a deployment. The job reverts to the last healthy version; with `{"revert": false}` all
@@ -180,12 +172,12 @@ pub(super) async fn resume_deployment(
 )]
 pub(super) async fn abort_deployment(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<AbortRequest>,
-) -> Result<Indexed<DeploymentRow>, Problem> {
+) -> Result<Indexed<DeploymentRow>, ProblemResponse> {
     if ask.revert && !caller.may_all() {
         let state = context.newest().await?.state;
         let active = state.deployment(deployment).filter(|known| known.active());
@@ -194,7 +186,7 @@ pub(super) async fn abort_deployment(
     }
     let reason = context.consensus.views().borrow().state.stored_reason(Reason::Aborted);
     let command = Command::FailDeployment { deployment, reason, revert: ask.revert };
-    write(&context, &caller, key, deployment, command).await
+    Ok(write(&context, &caller, key, deployment, command).await?)
 }
 
 /// Rolls a job back: submits an earlier version again, as a new version with its own deployment.
@@ -207,12 +199,12 @@ pub(super) async fn abort_deployment(
 )]
 pub(super) async fn rollback_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<RollbackRequest>,
-) -> Result<Json<JobChanged>, Problem> {
+) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     if caller.token()?.is_some() {
         let state = context.newest().await?.state;
@@ -223,7 +215,7 @@ pub(super) async fn rollback_job(
         }
     }
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
-    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
+    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
 }
 
 /// Restarts a job: a deployment replaces all replicas with new ones of the same version. A stopped
@@ -235,14 +227,14 @@ pub(super) async fn rollback_job(
 )]
 pub(super) async fn restart_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<JobChanged>, Problem> {
+) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    job_changed_reply(
+    Ok(job_changed_reply(
         job.clone(),
         context.propose(&caller, key, Command::RestartJob { job }).await?.reply,
-    )
+    )?)
 }

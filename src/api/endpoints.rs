@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::sse::{self, KeepAlive, Sse};
@@ -14,16 +15,15 @@ use futures::Stream;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::context::{Context, Indexed, StreamSlot, project};
-use super::error::Problem;
-use super::extract::{Params, PathParam};
 use super::from_state::endpoint;
-use super::permissions::{Route, route};
-use super::sse::{KEEP_ALIVE_INTERVAL, error_event, event};
 use super::view::endpoint::{Endpoint, Endpoints};
 use super::view::query::ReadEndpoints;
-use crate::api::guard::Caller;
 use crate::consensus::{Consensus, View};
+use crate::control::{Caller, Context, Problem, StreamSlot, project};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
+use crate::http::sse::{KEEP_ALIVE_INTERVAL, error_event, event};
 use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS};
 use crate::model::name::{JobId, JobName, PortName};
 use crate::state::{Event, State as ClusterState};
@@ -47,10 +47,10 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_endpoints, Read, Job, Project)
 )]
 pub(super) async fn read_endpoints(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadEndpoints>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let port = query.port.as_deref().map(str::parse::<PortName>).transpose();
     let port = port.map_err(|error| Problem::invalid(format!("?port=: {error}")))?;

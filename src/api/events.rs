@@ -7,30 +7,28 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade};
 use axum::extract::ws::{close_code, rejection::WebSocketUpgradeRejection};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::sse;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::context::{Context, INDEX_HEADER, StreamSlot};
-use super::error::Problem;
-use super::extract::Params;
 use super::from_state::event::EventFilter;
-use super::guard::ProjectScope;
-use super::permissions::{Route, route};
 use super::socket::bounded;
-use super::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use super::view::event::{EventPage, EventRow};
 use super::view::query::EventsQuery;
 use super::view::time::Time;
-use super::work_queues::panicked;
-use crate::api::guard::Caller;
 use crate::consensus::View;
+use crate::control::work_queues::panicked;
+use crate::control::{Caller, Context, Problem, StreamSlot};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::{INDEX_HEADER, ProblemResponse};
+use crate::http::routes::{Route, route};
+use crate::http::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
@@ -57,12 +55,12 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 )]
 pub(super) async fn events(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<EventsQuery>,
-    listed: ProjectScope,
+    ListScope(listed): ListScope,
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let filter = EventFilter {
         projects: listed,
         failures: query.failures,
@@ -84,7 +82,7 @@ pub(super) async fn events(
     };
     let since = match &query.since_time {
         Some(_) if query.since.is_some() => {
-            return Err(Problem::bad_request("use either ?since= or ?since_time="));
+            return Err(Problem::bad_request("use either ?since= or ?since_time=").into());
         }
         // A browser that reconnects says where it was.
         Some(text) if !headers.contains_key("last-event-id") => {
@@ -96,7 +94,7 @@ pub(super) async fn events(
         _ => since(&query, &headers)?,
     };
     if query.follow == Some(false) {
-        return page(&context, filter, since, &query).await;
+        return Ok(page(&context, filter, since, &query).await?);
     }
     let of_pages = [
         ("limit", query.limit.is_some()),
@@ -105,7 +103,7 @@ pub(super) async fn events(
         ("last", query.last),
     ];
     if let Some((name, _)) = of_pages.iter().find(|(_, is_set)| *is_set) {
-        return Err(Problem::bad_request(format!("?{name}= requires ?follow=false")));
+        return Err(Problem::bad_request(format!("?{name}= requires ?follow=false")).into());
     }
     let slot = context.stream_slot(&caller)?;
     let views = context.consensus.event_views();
@@ -116,7 +114,7 @@ pub(super) async fn events(
         // any more.
         let last = context.newest().await?.state.last_event();
         if since > last {
-            return Err(ahead_problem(since, last));
+            return Err(ahead_problem(since, last).into());
         }
     }
     let state = views.borrow().state.clone();
@@ -135,7 +133,7 @@ pub(super) async fn events(
     match upgrade {
         Ok(upgrade) => Ok(bounded(upgrade).on_upgrade(move |socket| serve_socket(socket, reader))),
         Err(_) if headers.contains_key("upgrade") => {
-            Err(Problem::bad_request("unsupported upgrade; only WebSocket is supported"))
+            Err(Problem::bad_request("unsupported upgrade; only WebSocket is supported").into())
         }
         Err(_) => Ok(stream(reader)),
     }

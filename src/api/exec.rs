@@ -4,22 +4,22 @@
 
 use std::collections::BTreeMap;
 
+use axum::Extension;
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde_json::json;
 
-use super::admission::check_command;
-use super::agents::check_release;
-use super::context::{Context, blocking};
-use super::error::Problem;
-use super::extract::{PathParam, check_known, names, pairs};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::{Exec, ExecReplica};
+use crate::control::admission::check_command;
+use crate::control::agents::check_release;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{PathParam, check_known, names, pairs};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::COMMAND_WORDS_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::job::TaskRuntime;
@@ -35,9 +35,9 @@ pub(crate) const ROUTES: &[Route] = &[route!(exec, Exec, Job, Allocation).audite
 pub(super) struct ExecParams(Exec);
 
 impl<S: Send + Sync> FromRequestParts<S> for ExecParams {
-    type Rejection = Problem;
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        parse(parts, &names::<Exec>()).map(|(exec, _)| Self(exec))
+    type Rejection = ProblemResponse;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+        Ok(parse(parts, &names::<Exec>()).map(|(exec, _)| Self(exec))?)
     }
 }
 
@@ -141,18 +141,18 @@ pub(super) async fn check_options(
 )]
 pub(super) async fn exec(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<AllocId>,
     ExecParams(query): ExecParams,
     upgrade: Upgrade,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let upgrade = socket::require_upgrade(upgrade)?;
     let view = context.newest().await?;
     let alloc = view.state.alloc(id).ok_or_else(|| Problem::not_found("allocation", id))?;
     if alloc.ended() {
         let word = alloc.status.as_str();
         let detail = format!("allocation {id} is {word}; commands need a running allocation");
-        return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
+        return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail).into());
     }
     let task = task_of(&view.state, alloc, query.task.as_deref())?;
     let slot = context.stream_slot(&caller)?;

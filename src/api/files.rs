@@ -1,21 +1,20 @@
 //! `/v1/allocations/{id}/files`: copies files from and to tasks, as tar streams.
 
-use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use futures::StreamExt;
 
-use super::context::{Context, StreamSlot};
-use super::error::Problem;
 use super::exec::task_of;
-use super::extract::{Params, PathParam, media_type, unsupported_media_type};
-use super::permissions::{Route, route};
 use super::view::files::FileStatus;
 use super::view::query::{ReadFiles, WriteFiles};
 use super::view::time::Time;
-use crate::api::guard::Caller;
+use crate::control::{Caller, Context, Problem, StreamSlot};
+use crate::http::extract::{Params, PathParam, media_type, unsupported_media_type};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{API_BODY_DRAIN_BYTES, FILE_PATH_BYTES_MAX, SESSION_CHUNK_BYTES};
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
@@ -78,10 +77,10 @@ fn interrupted_problem() -> Problem {
 )]
 pub(super) async fn read_files(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<ReadFiles>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let action = if query.look { FilesAction::Look } else { FilesAction::Read };
     let slot = context.stream_slot(&caller)?;
     let mut session = open(&context, id, query.path, query.task.as_deref(), action).await?;
@@ -91,7 +90,8 @@ pub(super) async fn read_files(
         _ => Err(Problem::from_agent(
             "failed",
             "unexpected response from the agent (expected files)".into(),
-        )),
+        )
+        .into()),
     }
 }
 
@@ -141,15 +141,15 @@ pub(super) fn stream(
 )]
 pub(super) async fn write_files(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<WriteFiles>,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(TAR) {
-        return Err(unsupported_media_type(media_type.as_deref(), TAR));
+        return Err(unsupported_media_type(media_type.as_deref(), TAR).into());
     }
     let _slot = context.stream_slot(&caller)?;
     let task = query.task.as_deref();
@@ -158,9 +158,10 @@ pub(super) async fn write_files(
         return Err(Problem::from_agent(
             "failed",
             "unexpected response from the agent (expected opened)".into(),
-        ));
+        )
+        .into());
     };
-    upload(&context, session, body).await.map(|()| StatusCode::NO_CONTENT)
+    Ok(upload(&context, session, body).await.map(|()| StatusCode::NO_CONTENT)?)
 }
 
 /// Sends a body to the agent, and waits for the outcome.

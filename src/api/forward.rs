@@ -1,16 +1,16 @@
 //! `GET /v1/allocations/{id}/forward`: connects to a port of an allocation, over a WebSocket.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 
-use super::context::Context;
-use super::error::Problem;
-use super::extract::{Params, PathParam};
-use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::Forward;
-use crate::api::guard::Caller;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, PortName};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
@@ -28,17 +28,18 @@ pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation).aud
 )]
 pub(super) async fn forward(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<Forward>,
     upgrade: Upgrade,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let (port, name) = match query.port.parse::<u16>() {
         Ok(number @ 1..) => (u32::from(number), String::new()),
         _ if query.port.bytes().all(|byte| byte.is_ascii_digit()) => {
             return Err(Problem::bad_request(
                 "?port= must be a number from 1 to 65535 or a port name",
-            ));
+            )
+            .into());
         }
         _ => {
             let name: PortName = query
@@ -65,10 +66,11 @@ pub(super) async fn forward(
     let mut session = context.agents.open_session(request).await?;
     match session.from.recv().await.and_then(|frame| frame.frame) {
         Some(Frame::Opened(_)) => Ok(socket::serve(&context, upgrade, session, slot)),
-        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message)),
+        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message).into()),
         _ => Err(Problem::from_agent(
             "failed",
             "unexpected response from the agent (expected opened)".into(),
-        )),
+        )
+        .into()),
     }
 }

@@ -6,10 +6,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::context::Context;
-use super::error::Problem;
 use super::from_state::image::of_config;
 use super::view::job::FieldChange;
+use crate::control::{Context, Problem};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions};

@@ -1,18 +1,12 @@
 //! `/v1/jobs`: lists, shows, scales and stops jobs. `submit` creates and updates them.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
 
-use super::audit::details::AuditDetails;
-use super::context::{Context, Indexed, blocking, project};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, JsonBody, Params, PathParam};
 use super::from_state::{graph, job};
-use super::guard::ProjectScope;
 use super::page;
-use super::permissions::{Route, route};
 use super::proxies::add_port_problems;
 use super::view::Page;
 use super::view::graph::GraphRow;
@@ -20,7 +14,10 @@ use super::view::job::{JobChanged, JobRow, JobStatus, JobVersionRow, ScaleReques
 use super::view::query::{
     ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, StopJob, WriteHeaders,
 };
-use crate::api::guard::Caller;
+use crate::control::{Caller, Context, Problem, blocking, project};
+use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jobfile::writer;
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
@@ -48,12 +45,12 @@ const YAML: &str = "application/yaml";
 pub(super) async fn list_jobs(
     State(context): State<Context>,
     Params(query): Params<ListJobs>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<JobRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<JobRow>>, ProblemResponse> {
     let ask: page::PageRequest<JobId> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let rows = view
             .state
             .jobs_after(ask.after.as_ref())
@@ -61,7 +58,7 @@ pub(super) async fn list_jobs(
             .map(|(id, known)| (id.clone(), job::row(&view.state, now, id, known)));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
-    .await
+    .await?)
 }
 
 /// Jobs that need others: they depend on them, or run with them.
@@ -72,10 +69,11 @@ pub(super) async fn list_jobs(
 pub(super) async fn read_graph(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: ProjectScope,
-) -> Result<Indexed<Vec<GraphRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Vec<GraphRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
-    blocking(&context, move || Indexed(view.applied_index, graph::rows(&view.state, &listed))).await
+    Ok(blocking(&context, move || Indexed(view.applied_index, graph::rows(&view.state, &listed)))
+        .await?)
 }
 
 /// The status of a job.
@@ -88,7 +86,7 @@ pub(super) async fn read_job(
     State(context): State<Context>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectRead>,
-) -> Result<Indexed<JobStatus>, Problem> {
+) -> Result<Indexed<JobStatus>, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.view(query.consistency).await?;
     let (now, proxies) = (context.clock.now(), context.proxies.clone());
@@ -112,14 +110,15 @@ pub(super) async fn read_job_spec(
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadSpec>,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.view(query.consistency).await?;
     let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
     if view.state.frameworks().of_job(&id).is_some() {
         return Err(Problem::conflict(format!(
             "job {id} is a Mesos framework, and has no job file; list its tasks with: orch ps {id}"
-        )));
+        ))
+        .into());
     }
     let spec = match query.version {
         None => known.spec(),
@@ -149,7 +148,7 @@ pub(super) async fn list_job_versions(
     State(context): State<Context>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ListVersions>,
-) -> Result<Indexed<Page<JobVersionRow>>, Problem> {
+) -> Result<Indexed<Page<JobVersionRow>>, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let ask: page::PageRequest<u64> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
@@ -170,12 +169,12 @@ pub(super) async fn list_job_versions(
 )]
 pub(super) async fn scale_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<ScaleRequest>,
-) -> Result<axum::Json<JobChanged>, Problem> {
+) -> Result<axum::Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let duration = ask.duration.as_deref().map(str::parse::<Millis>).transpose();
     let command = match duration.map_err(|error| Problem::invalid(format!("for: {error}")))? {
@@ -185,7 +184,7 @@ pub(super) async fn scale_job(
         }
         None => Command::ScaleJob { job: job.clone(), replicas: ask.replicas },
     };
-    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
+    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
 }
 
 /// Resumes the autoscaling of a pinned service.
@@ -196,25 +195,14 @@ pub(super) async fn scale_job(
 )]
 pub(super) async fn unpin_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<axum::Json<JobChanged>, Problem> {
+) -> Result<axum::Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::from(ScalingChange { job: job.clone(), action: ScalingAction::Unpin });
-    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
-}
-
-impl AuditDetails for ScalingChange {
-    fn audit_details(&self) -> serde_json::Value {
-        match &self.action {
-            ScalingAction::Pin { replicas, duration } => {
-                json!({ "replicas": replicas, "for": duration.to_string() })
-            }
-            ScalingAction::Decide { .. } | ScalingAction::Unpin => serde_json::Value::Null,
-        }
-    }
+    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
 }
 
 /// Stops a job, and with `purge` deletes it.
@@ -225,14 +213,14 @@ impl AuditDetails for ScalingChange {
 )]
 pub(super) async fn stop_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<StopJob>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<axum::Json<JobChanged>, Problem> {
+) -> Result<axum::Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::StopJob { job: job.clone(), purge: query.purge };
-    job_changed_reply(job, context.propose(&caller, key, command).await?.reply)
+    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
 }
 
 /// The response to a command that creates a version of a job.

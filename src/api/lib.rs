@@ -1,6 +1,6 @@
 //! The HTTP API: REST, events, WebSocket, OpenAPI. One file per resource; never imports the agent.
 //!
-//! Start at `router` for all routes and the path of a request, at `error` for errors, at `view` for
+//! Start at `router` for all routes and the path of a request, at `view` for
 //! the JSON types.
 //!
 //! - Reads take `?consistency=` and return the header `Orch-Index`.
@@ -11,16 +11,21 @@
 //! - `?project=` defaults to `default`, in lists to all projects that the caller may see.
 
 use crate as api;
-use orch_audit::AuditLog;
 use orch_auth as auth;
 use orch_consensus as consensus;
 use orch_console as console_files;
-use orch_env::{self as env, clock, fault, net, observe};
+use orch_control as control;
+use orch_env as env;
+use orch_env::fault;
+use orch_env::net;
+use orch_env::observe;
+use orch_http as http;
 use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_manual as manual;
 use orch_migrate as migrate;
-use orch_model::{self as model, limits};
+use orch_model as model;
+use orch_model::limits;
 use orch_planner as planner;
 use orch_rpc as rpc;
 use orch_series as series;
@@ -31,33 +36,25 @@ use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
 mod access;
-mod admission;
 mod adopt;
 mod advice;
-mod agents;
 mod alerts;
 mod allocations;
-mod audit;
+mod audit_log;
+mod authorize;
 mod streamed_body;
 mod console;
-mod context;
 mod deployments;
 mod endpoints;
-mod error;
 mod events;
 mod exec;
-mod extract;
 mod files;
 mod forward;
 mod from_state;
-mod gauges;
-mod guard;
 mod measurements;
 mod images;
 mod jobs;
-mod revocation;
 mod live;
-mod login;
 mod logs;
 mod marathon;
 mod mesos;
@@ -67,7 +64,6 @@ mod notifications;
 mod one_off;
 mod page;
 mod openapi;
-mod permissions;
 mod plan;
 mod program;
 mod projects;
@@ -79,45 +75,34 @@ mod policies;
 mod pools;
 mod runs;
 mod secrets;
-mod serve;
 mod servers;
 mod snapshot;
 mod socket;
 mod sources;
-mod sse;
 mod submit;
 mod system;
 mod time;
 mod topics;
-mod traces;
 mod usage;
 mod variables;
 mod volumes;
-mod work_queues;
 mod zk;
 
-pub use self::agents::Agents;
-pub use self::context::{ApiSecurity, Context, ContextParts};
-pub use self::error::{PROBLEMS, Problem};
-pub use self::gauges::{GaugeSources, export_expiries};
-pub use self::guard::ApiRateLimiter;
-pub use self::login::Login;
 pub use self::marathon::serve_marathon;
 pub use self::mesos::{MesosDiscovery, serve_mesos};
 pub use self::openapi::openapi;
 pub use self::program::Upgrades;
-pub use self::router::router;
-pub use self::serve::serve;
+pub use self::router::{router, start};
 pub use self::sources::SourceController;
 pub use self::system::with_current_gauges;
 pub use self::zk::zk_settings;
 
 /// The routes of all files of handlers. A folder lists those of its own files.
-const RESOURCES: &[permissions::Resources] = &[
+const RESOURCES: &[crate::http::routes::Resources] = &[
     access::RESOURCES,
     advice::RESOURCES,
     alerts::RESOURCES,
-    &[adopt::ROUTES, allocations::ROUTES, audit::ROUTES],
+    &[adopt::ROUTES, allocations::ROUTES, audit_log::ROUTES],
     console::RESOURCES,
     &[deployments::ROUTES, endpoints::ROUTES, events::ROUTES],
     &[exec::ROUTES, files::ROUTES, forward::ROUTES],

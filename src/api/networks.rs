@@ -7,26 +7,22 @@ use axum::Json;
 use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 
-use crate::agents::check_release;
-use crate::audit::details::AuditDetails;
-use crate::context::{Context, Indexed, blocking};
-use crate::error::Problem;
-use crate::extract::{Params, PathParam};
+use crate::control::agents::check_release;
+use crate::control::{Context, Problem, blocking};
 use crate::files;
-use crate::guard::ProjectScope;
+use crate::http::extract::{ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
 use crate::model::cluster_network::topology::PathResult;
 use crate::model::cluster_network::{AddressBlock, COLLISION_ATTRIBUTE, NetworkId};
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
-use crate::permissions::{Route, route};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{NetworkCheckRequest, SessionRequest};
 use crate::server::networks::{NetworkCatalog, NetworkLayout};
-use crate::state::networks::NetworkChange;
 use crate::view::Page;
 use crate::view::network::{NetworkMemberRow, NetworkRow, PathRow, TunnelList, TunnelRow};
 use crate::view::query::{ProjectRead, Read};
@@ -84,17 +80,17 @@ fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayo
 pub(super) async fn list_networks(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<NetworkRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<NetworkRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     listed.check_exists(&view.state)?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let catalog = NetworkCatalog::of(&view.state);
         let visible = catalog.ids().filter(|id| listed.includes(&id.project));
         let items = visible.map(|id| network_row(&view.state, id, &catalog.layout(id))).collect();
         Indexed(view.applied_index, Page { items, next_cursor: None })
     })
-    .await
+    .await?)
 }
 
 fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
@@ -128,14 +124,14 @@ fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
 pub(super) async fn list_tunnels(
     State(context): State<Context>,
     Params(query): Params<Read>,
-) -> Result<Indexed<TunnelList>, Problem> {
+) -> Result<Indexed<TunnelList>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let items = view.state.nodes().map(|node| tunnel_row(&view.state, node)).collect();
         let range = view.state.networks().range().to_string();
         Indexed(view.applied_index, TunnelList { range, items })
     })
-    .await
+    .await?)
 }
 
 /// Tests the paths from a node to its peers, with small and large packets.
@@ -148,7 +144,7 @@ pub(super) async fn check_paths(
     State(context): State<Context>,
     PathParam(name): PathParam<NodeName>,
     Params(query): Params<Read>,
-) -> Result<Json<Page<PathRow>>, Problem> {
+) -> Result<Json<Page<PathRow>>, ProblemResponse> {
     let node = context.view(query.consistency).await?.state.node(&name).cloned();
     let node = node.ok_or_else(|| Problem::not_found("node", &name))?;
     check_release(&node, "orch network check")?;
@@ -173,7 +169,8 @@ pub(super) async fn check_paths(
             return Err(Problem::from_agent(
                 "failed",
                 "unexpected response from the agent".to_owned(),
-            ));
+            )
+            .into());
         };
         items.push(PathRow {
             from: name.to_string(),
@@ -181,12 +178,5 @@ pub(super) async fn check_paths(
             round_trip_micros,
             problem,
         });
-    }
-}
-
-impl AuditDetails for NetworkChange {
-    /// No request proposes it.
-    fn audit_details(&self) -> Value {
-        Value::Null
     }
 }

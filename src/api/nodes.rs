@@ -1,18 +1,18 @@
 //! `/v1/nodes`: lists nodes, shows one, and changes eligibility, drains, removes and revokes it.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use super::context::{Context, Indexed, blocking};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use super::from_state::node;
-use super::guard::Caller;
 use super::page;
-use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::node::{DrainRequest, EligibilityRequest, NodeRow, NodeStatus};
 use super::view::query::{List, Read, WriteHeaders};
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
@@ -36,13 +36,13 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(super) async fn list_nodes(
     State(context): State<Context>,
     Params(query): Params<List>,
-) -> Result<Indexed<Page<NodeRow>>, Problem> {
+) -> Result<Indexed<Page<NodeRow>>, ProblemResponse> {
     let ask: page::PageRequest<NodeName> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let usage = context.agents.usage(None).await.unwrap_or_default();
     let now = context.clock.now();
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let rows = view
             .state
             .nodes()
@@ -52,7 +52,7 @@ pub(super) async fn list_nodes(
             });
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
-    .await
+    .await?)
 }
 
 /// Details of a node.
@@ -65,7 +65,7 @@ pub(super) async fn read_node(
     State(context): State<Context>,
     PathParam(name): PathParam<NodeName>,
     Params(query): Params<Read>,
-) -> Result<Indexed<NodeStatus>, Problem> {
+) -> Result<Indexed<NodeStatus>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let known = view.state.node(&name).ok_or_else(|| Problem::not_found("node", &name))?;
     let usage = context.agents.usage(Some(&name)).await.unwrap_or_default();
@@ -82,15 +82,15 @@ pub(super) async fn read_node(
 )]
 pub(super) async fn set_eligibility(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<EligibilityRequest>,
-) -> Result<Indexed<NodeRow>, Problem> {
+) -> Result<Indexed<NodeRow>, ProblemResponse> {
     let command = Command::SetEligibility { node: node.clone(), eligible: ask.eligible };
     context.propose(&caller, key, command).await?;
-    after_change(&context, &node).await
+    Ok(after_change(&context, &node).await?)
 }
 
 /// Drains a node: moves its work to other nodes and places no new work on it.
@@ -102,17 +102,17 @@ pub(super) async fn set_eligibility(
 )]
 pub(super) async fn drain_node(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<DrainRequest>,
-) -> Result<Indexed<NodeRow>, Problem> {
+) -> Result<Indexed<NodeRow>, ProblemResponse> {
     let deadline = ask.deadline.as_deref().map(str::parse::<Millis>).transpose();
     let deadline = deadline.map_err(|error| Problem::invalid(format!("deadline: {error}")))?;
     let command = Command::DrainNode { node: node.clone(), deadline };
     context.propose(&caller, key, command).await?;
-    after_change(&context, &node).await
+    Ok(after_change(&context, &node).await?)
 }
 
 /// Revokes a node's certificate, at once: its agent is disconnected and can't connect again without a
@@ -124,11 +124,11 @@ pub(super) async fn drain_node(
 )]
 pub(super) async fn revoke_node(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.require_secure(&caller)?;
     let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
     context.change_access(&caller, key, AccessChange::Revoke { member }).await?;
@@ -149,11 +149,11 @@ async fn after_change(context: &Context, name: &NodeName) -> Result<Indexed<Node
 )]
 pub(super) async fn remove_node(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.propose(&caller, key, Command::RemoveNode { node }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

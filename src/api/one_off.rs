@@ -6,20 +6,20 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use axum::Extension;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde_json::json;
 
-use super::context::{Context, blocking, project};
-use super::error::Problem;
 use super::exec::{check_options, parse, request_of, task_of};
-use super::extract::{PathParam, names};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::{Exec, ExecReplica};
+use crate::control::{Caller, Context, Problem, blocking, project};
+use crate::http::extract::{PathParam, names};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Grant};
 use crate::model::job::{JobKind, TaskRuntime, TaskSpec};
@@ -41,10 +41,10 @@ pub(crate) const ROUTES: &[Route] = &[route!(exec_new, Exec, Job, Project).audit
 pub(super) struct OneOffParams(Exec, ExecReplica);
 
 impl<S: Send + Sync> FromRequestParts<S> for OneOffParams {
-    type Rejection = Problem;
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+    type Rejection = ProblemResponse;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
         let known = [names::<Exec>(), names::<ExecReplica>()].concat();
-        parse(parts, &known).map(|(exec, replica)| Self(exec, replica))
+        Ok(parse(parts, &known).map(|(exec, replica)| Self(exec, replica))?)
     }
 }
 
@@ -57,11 +57,11 @@ impl<S: Send + Sync> FromRequestParts<S> for OneOffParams {
 )]
 pub(super) async fn exec_new(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     OneOffParams(query, wanted): OneOffParams,
     upgrade: Upgrade,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let upgrade = socket::require_upgrade(upgrade)?;
     let id = JobId { project: project(wanted.project.as_deref())?, name };
     let state = context.newest().await?.state;

@@ -6,8 +6,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::error::Problem;
 use super::view::Page;
+use crate::control::Problem;
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX};
 
 /// Maximum length of a cursor. The names of znodes may have several thousand characters. Internal.

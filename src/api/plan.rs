@@ -4,24 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
-use super::admission::check_jobs;
-use super::context::{Context, Indexed, blocking, project};
-use super::error::Problem;
-use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
 use super::from_state::{expose, network_warnings, volume_warnings, workflow_warnings};
-use super::guard::Caller;
 use super::images::{self, ImageChanges};
-use super::permissions::{Route, route};
 use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
 use super::view::query::PlanQuery;
-use super::work_queues;
-use crate::api::admission::check_exists;
+use crate::control::admission::{check_exists, check_jobs};
+use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
+use crate::http::extract::Params;
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jobfile::writer;
 use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
@@ -47,10 +45,10 @@ pub(crate) const ROUTES: &[Route] = &[route!(plan_jobs, Read, Job, Body)];
 )]
 pub(super) async fn plan_jobs(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<PlanQuery>,
     file: JobFileBody,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let specs = file.jobs(&context, project(query.project.as_deref())?).await?;
     let known = context.consensus.views().borrow().state.clone();
     check_jobs(&caller, &known, Verb::Read, &specs)?;
@@ -83,8 +81,8 @@ pub(super) async fn plan_jobs(
     {
         plan.warnings.extend(warnings);
     }
-    blocking(&context, move || Indexed(view.applied_index, PlanReply { jobs }).into_response())
-        .await
+    Ok(blocking(&context, move || Indexed(view.applied_index, PlanReply { jobs }).into_response())
+        .await?)
 }
 
 /// Plans a command that makes `spec` the next version of a stored job.

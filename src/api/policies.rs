@@ -3,22 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::{Extension, Json};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::audit::details::AuditDetails;
-use super::context::{Context, Indexed, only_project};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, Params, PathParam};
-use super::guard::Caller;
-use super::guard::ProjectScope;
-use super::permissions::{Route, route};
 use super::submit::JobFileBody;
-use super::work_queues;
+use crate::control::{Caller, Context, only_project, work_queues};
 use crate::env::work::{Cancellation, Cancelled};
+use crate::http::extract::{IdempotencyKey, ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::PolicyName;
@@ -44,8 +39,8 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(super) async fn list_policies(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<PolicyRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<PolicyRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let rules = view.state.rules();
     let is_listed =
@@ -62,11 +57,11 @@ pub(super) async fn list_policies(
 )]
 pub(super) async fn put_policies(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<PolicyQuery>,
     IdempotencyKey(key): IdempotencyKey,
     file: JobFileBody,
-) -> Result<Json<Page<PolicyRow>>, Problem> {
+) -> Result<Json<Page<PolicyRow>>, ProblemResponse> {
     let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let items = policies.iter().map(PolicyRow::from).collect();
     let put = PolicyChange::Put(policies.into_iter().map(Arc::new).collect());
@@ -82,11 +77,11 @@ pub(super) async fn put_policies(
 )]
 pub(super) async fn remove_policy(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<PolicyName>,
     Params(query): Params<PolicyQuery>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let remove = PolicyChange::Remove((only_project(query.project.as_deref())?, name));
     context.propose(&caller, key, Command::ChangeRules(Box::new(remove))).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -101,17 +96,17 @@ pub(super) async fn remove_policy(
 )]
 pub(super) async fn test_policies(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<PolicyQuery>,
     file: JobFileBody,
-) -> Result<Json<PolicyTest>, Problem> {
+) -> Result<Json<PolicyTest>, ProblemResponse> {
     let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let state = context.newest().await?.state;
     let timeout = ("the policy test", "test fewer policies, or those of one project");
-    work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
+    Ok(work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         Ok(Json(test(&state, &caller, &policies, cancellation)?))
     })
-    .await
+    .await?)
 }
 
 fn test(
@@ -172,22 +167,4 @@ fn test(
         test.refusals.append(&mut found);
     }
     Ok(test)
-}
-
-impl AuditDetails for PolicyChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Put(policies) => {
-                let each = policies.iter().map(|policy| {
-                    let PolicyRow { policy, project, rules, scanner } = PolicyRow::from(&**policy);
-                    let name =
-                        project.map_or(policy.clone(), |project| format!("{project}/{policy}"));
-                    (name, json!({ "rules": rules, "scanner": scanner.is_some() }))
-                });
-                json!({ "policies": each.collect::<Value>() })
-            }
-            Self::Remove((project, name)) => json!({ "project": project, "policy": name }),
-            Self::Ask(_) | Self::Judge(..) => Value::Null,
-        }
-    }
 }

@@ -1,14 +1,13 @@
 //! `/v1/pools`: a webhook is sealed by the server that receives it, and never returned.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
 
-use crate::audit::details::AuditDetails;
-use crate::context::{Context, Indexed};
-use crate::error::Problem;
-use crate::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
-use crate::guard::Caller;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::{
     NAME_CHARS_MAX, POOL_NAME_CHARS_MAX, POOL_NODES_MAX, RECEIVER_DESTINATION_BYTES_MAX,
 };
@@ -20,7 +19,6 @@ use crate::model::pool::{Pool, PoolProvider, PoolSpec};
 use crate::model::privileges::Privilege;
 use crate::model::time::Millis;
 use crate::notifications::request::duration;
-use crate::permissions::{Route, route};
 use crate::server::notifications::check_destination;
 use crate::server::secrets::vault::VaultError;
 use crate::state::pools::PoolChange;
@@ -90,7 +88,7 @@ fn row(pool: &Pool) -> PoolRow {
 pub(super) async fn list_pools(
     State(context): State<Context>,
     Params(query): Params<Read>,
-) -> Result<Indexed<Page<PoolRow>>, Problem> {
+) -> Result<Indexed<Page<PoolRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let items = view.state.pools().all().map(|pool| row(pool)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
@@ -106,7 +104,7 @@ pub(super) async fn read_pool(
     State(context): State<Context>,
     PathParam(name): PathParam<PoolName>,
     Params(query): Params<Read>,
-) -> Result<Indexed<PoolRow>, Problem> {
+) -> Result<Indexed<PoolRow>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let pool = view.state.pools().get(&name).ok_or_else(|| Problem::not_found("pool", &name))?;
     Ok(Indexed(view.applied_index, row(pool)))
@@ -180,12 +178,12 @@ async fn provider(
 )]
 pub(super) async fn put_pool(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<PoolName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(_key): IdempotencyKey,
     JsonBody(put): JsonBody<PutPool>,
-) -> Result<Indexed<PoolRow>, Problem> {
+) -> Result<Indexed<PoolRow>, ProblemResponse> {
     check(&name, &put)?;
     let provider = provider(&context, &caller, &name, &put).await?;
     let mut spec =
@@ -214,27 +212,11 @@ pub(super) async fn put_pool(
 )]
 pub(super) async fn remove_pool(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<PoolName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.propose(&caller, key, PoolChange::Remove(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-impl AuditDetails for PoolChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Put(spec) => json!({
-                "pool": spec.name,
-                "class": spec.class,
-                "min": spec.min,
-                "max": spec.max,
-                "provider": provider_job(spec).unwrap_or_else(|| "webhook".to_owned()),
-            }),
-            Self::Remove(name) => json!({ "pool": name }),
-            Self::Decide(..) | Self::Record(..) | Self::Reseal(..) => Value::Null,
-        }
-    }
 }

@@ -6,27 +6,28 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
 use futures::StreamExt as _;
 use serde_json::json;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 
-use super::context::{Context, blocking};
-use super::error::Problem;
-use super::extract::{
-    JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported_media_type,
-};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::system::READY_TIMEOUT;
 use super::view::server::{ProgramReceived, ProgramReply, StartProgram};
+use crate::control::{Caller, Context, Problem, blocking};
 use crate::env::staged_binaries::{self, StagedBinaries};
+use crate::http::extract::{
+    JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported_media_type,
+};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::PROGRAM_BYTES_MAX;
+use crate::router::RestParts;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(read_program, Read, Server, Cluster),
@@ -72,8 +73,8 @@ fn conflict(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::CONFLICT, "conflict", detail)
 }
 
-fn upgrades(context: &Context) -> Result<&Upgrades, Problem> {
-    let why = match (&context.upgrades, &context.security) {
+fn upgrades<'a>(context: &Context, rest: &'a RestParts) -> Result<&'a Upgrades, Problem> {
+    let why = match (&rest.upgrades, &context.security) {
         (Some(upgrades), Some(_)) => return Ok(upgrades),
         (_, None) => "has no tokens to protect that",
         (None, _) => "runs with --allow-upgrade=false",
@@ -85,8 +86,12 @@ fn upgrades(context: &Context) -> Result<&Upgrades, Problem> {
 }
 
 /// Authorizes an upgrade: an uploaded program can do everything that the server can.
-fn authorize_upgrade<'a>(context: &'a Context, caller: &Caller) -> Result<&'a Upgrades, Problem> {
-    let upgrades = upgrades(context)?;
+fn authorize_upgrade<'a>(
+    context: &Context,
+    rest: &'a RestParts,
+    caller: &Caller,
+) -> Result<&'a Upgrades, Problem> {
+    let upgrades = upgrades(context, rest)?;
     context.require_secure(caller)?;
     caller.needs_all("replacing a server's program includes")?;
     Ok(upgrades)
@@ -107,9 +112,10 @@ fn io_problem(path: &Path, error: &io::Error) -> Problem {
 )]
 pub(super) async fn read_program(
     State(context): State<Context>,
+    Extension(rest): Extension<Arc<RestParts>>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<ProgramReply>, Problem> {
-    let upgrades = upgrades(&context)?;
+) -> Result<Json<ProgramReply>, ProblemResponse> {
+    let upgrades = upgrades(&context, &rest)?;
     let running = upgrades.running.get_or_try_init(|| async {
         let path = Path::new(staged_binaries::RUNNING);
         sha256(&context, path.into()).await?.map_err(|error| io_problem(path, &error))
@@ -132,16 +138,17 @@ pub(super) async fn read_program(
 )]
 pub(super) async fn receive_program(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(rest): Extension<Arc<RestParts>>,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<ProgramReceived>, Problem> {
-    let upgrades = authorize_upgrade(&context, &caller)?;
+) -> Result<Json<ProgramReceived>, ProblemResponse> {
+    let upgrades = authorize_upgrade(&context, &rest, &caller)?;
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
     }
     let _busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     let (programs, part) = (upgrades.programs.clone(), upgrades.programs.part());
@@ -219,16 +226,19 @@ async fn version_of(program: &Path) -> Result<String, String> {
 )]
 pub(super) async fn start_program(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(rest): Extension<Arc<RestParts>>,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<StartProgram>,
-) -> Result<StatusCode, Problem> {
-    let upgrades = authorize_upgrade(&context, &caller)?;
+) -> Result<StatusCode, ProblemResponse> {
+    let upgrades = authorize_upgrade(&context, &rest, &caller)?;
     caller.audit.describe(json!({ "sha256": ask.sha256 }));
     let busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     if sha256(&context, upgrades.programs.next()).await?.ok() != Some(ask.sha256) {
-        return Err(conflict("sha256: this server has not received that program; send it first"));
+        return Err(
+            conflict("sha256: this server has not received that program; send it first").into()
+        );
     }
     // No other program may take its place until the process ends.
     std::mem::forget(busy);

@@ -3,23 +3,19 @@
 
 pub(crate) mod certificate_rows;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::{Extension, Json};
 
 use self::certificate_rows::{exclusion_text, hidden_names, row, rows};
-use super::audit::details::{AuditDetails, texts};
-use super::context::{Context, Indexed, blocking};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBody};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::job::ExposedPort;
 use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow, RetriedOrders, RetryOrders};
 use super::view::query::{Read, WriteHeaders};
-use super::view::time::Time;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBody};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::model::certificate::CertificateOrigin;
 use crate::model::expose::HostPattern;
@@ -47,7 +43,7 @@ const HOST_ROUTED_PORTS: [&str; 2] = ["http", "https"];
 pub(super) async fn list_proxies(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<Page<ProxyRow>>, Problem> {
+) -> Result<Json<Page<ProxyRow>>, ProblemResponse> {
     context.check_joined()?;
     let row = |report: ProxyStatus| ProxyRow {
         name: report.name,
@@ -110,7 +106,7 @@ pub(super) fn add_port_problems(
 pub(super) async fn list_certificates(
     State(context): State<Context>,
     Params(query): Params<Read>,
-) -> Result<Indexed<Page<CertificateRow>>, Problem> {
+) -> Result<Indexed<Page<CertificateRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let (state, acme, now) = (view.state, context.acme.clone(), context.clock.now());
     let items = blocking(&context, move || rows(&state, acme.as_deref(), now)).await?;
@@ -126,15 +122,15 @@ pub(super) async fn list_certificates(
 )]
 pub(super) async fn add_certificate(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     WholeBody(body): WholeBody,
-) -> Result<Json<CertificateRow>, Problem> {
+) -> Result<Json<CertificateRow>, ProblemResponse> {
     let signer = &context.require_secure(&caller)?.signer;
     if body.len() > CERTIFICATE_BYTES_MAX {
         let detail = format!("the certificate has more than {CERTIFICATE_BYTES_MAX} bytes");
-        return Err(Problem::invalid(detail));
+        return Err(Problem::invalid(detail).into());
     }
     let certificate = signer.host_certificate(&body, CertificateOrigin::Given);
     let certificate = certificate.map_err(|error| Problem::invalid(error.to_string()))?;
@@ -142,7 +138,8 @@ pub(super) async fn add_certificate(
         let until: super::view::time::Time = certificate.valid_until.into();
         return Err(Problem::invalid(format!(
             "the certificate has expired: it was valid until {until}"
-        )));
+        ))
+        .into());
     }
     let state = context.newest().await?.state;
     let now = context.clock.now();
@@ -161,11 +158,11 @@ pub(super) async fn add_certificate(
 )]
 pub(super) async fn remove_certificate(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(host): PathParam<HostPattern>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let change = CertificateChange::Remove(host);
     context.propose(&caller, key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -178,27 +175,28 @@ pub(super) async fn remove_certificate(
 )]
 pub(super) async fn retry_certificates(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<RetryOrders>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<RetriedOrders>, Problem> {
+) -> Result<Json<RetriedOrders>, ProblemResponse> {
     let host = query.host.map(|host| host.parse::<HostPattern>()).transpose();
     let host = host.map_err(|error| Problem::invalid(format!("host: {error}")))?;
     let Some(config) = &context.acme else {
         return Err(Problem::invalid(
             "ACME is off; start all servers with --acme, without --insecure",
-        ));
+        )
+        .into());
     };
     let state = context.newest().await?.state;
     let (table, now) = (state.certificates(), context.clock.now());
     let mut names = state.acme_names(config, now);
     if let Some(host) = &host {
         if let Some(why) = config.exclusion(host) {
-            return Err(Problem::invalid(format!("{host}: {}", exclusion_text(why))));
+            return Err(Problem::invalid(format!("{host}: {}", exclusion_text(why))).into());
         }
         names.retain(|name| *name == host && table.is_waiting(name, now));
         if names.is_empty() {
-            return Err(Problem::not_found("certificate order", host));
+            return Err(Problem::not_found("certificate order", host).into());
         }
     } else {
         names.retain(|name| table.failure(name).is_some());
@@ -207,21 +205,4 @@ pub(super) async fn retry_certificates(
     let change = CertificateChange::ClearFailures(host);
     context.propose(&caller, key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(Json(RetriedOrders { hosts }))
-}
-
-impl AuditDetails for CertificateChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Put(new) => {
-                json!({ "hosts": texts(&new.hosts), "expires_at": Time(new.valid_until) })
-            }
-            Self::ClearFailures(host) => json!({ "host": host }),
-            Self::Remove(_)
-            | Self::SetAccount(_)
-            | Self::SetAnswers(_)
-            | Self::Failed(_)
-            | Self::SetOrder(..)
-            | Self::SetDirectory(_) => Value::Null,
-        }
-    }
 }

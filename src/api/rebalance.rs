@@ -1,15 +1,14 @@
 //! `POST /v1/rebalance`: moves replicas to improve placement.
 
+use axum::Extension;
 use axum::extract::State;
 use serde_json::json;
 
-use super::context::{Context, Indexed};
-use super::error::Problem;
-use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
-use super::permissions::{Route, route};
 use super::view::rebalance::{MoveRow, RebalanceReply, RebalanceRequest};
-use super::work_queues;
-use crate::api::guard::Caller;
+use crate::control::{Caller, Context, Problem, work_queues};
+use crate::http::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::REBALANCE_MOVES_MAX;
 use crate::planner::rebalance::{MoveProposal, propose};
 use crate::state::Command;
@@ -28,16 +27,17 @@ const DEFAULT_MOVES: u32 = 10;
 )]
 pub(super) async fn rebalance(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<RebalanceRequest>,
-) -> Result<Indexed<RebalanceReply>, Problem> {
+) -> Result<Indexed<RebalanceReply>, ProblemResponse> {
     let max_moves = ask.max_moves.unwrap_or(DEFAULT_MOVES);
     if max_moves > REBALANCE_MOVES_MAX {
         return Err(Problem::invalid(format!(
             "max_moves is {max_moves}; must be at most {REBALANCE_MOVES_MAX}"
-        )));
+        ))
+        .into());
     }
     caller.audit.describe(json!({ "dry_run": ask.dry_run }));
     let view = context.newest().await?;

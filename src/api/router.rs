@@ -1,54 +1,94 @@
 //! All routes and the middleware in front of them.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router};
+use futures::future::BoxFuture;
 use tower_http::catch_panic::CatchPanicLayer;
 use utoipa_axum::PathItemExt;
 
-use super::context::Context;
-use super::error::Problem;
-use super::permissions::{Requirements, Route};
-use super::{RESOURCES, audit, guard, traces};
+use super::RESOURCES;
+use super::authorize::{self, Guard};
+use super::live::LiveHub;
+use super::program::Upgrades;
+use crate::control::{Context, Problem};
+use crate::http::audit::{self, Recording, RecordingRule};
+use crate::http::listener::{IdlePolicy, listen};
+use crate::http::origin::Origins;
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Requirements, Route};
+use crate::http::{credentials, request_metrics, traces};
+use crate::net::Listener;
 
 pub(super) fn all_routes() -> impl Iterator<Item = &'static Route> {
     RESOURCES.iter().copied().flatten().copied().flatten()
 }
 
-/// Built only once, since tests start many servers.
-static ROUTES: LazyLock<(Router<Context>, Requirements)> = LazyLock::new(|| {
-    let (mut router, mut requirements) = (Router::new(), Requirements::default());
+/// What only the handlers of this package share.
+#[derive(Debug)]
+pub(crate) struct RestParts {
+    pub(crate) live: LiveHub,
+    /// How the server replaces its program; none if it does not.
+    pub(crate) upgrades: Option<Upgrades>,
+}
+
+/// Serves the API until `context.stop`.
+pub fn start(
+    listener: Listener,
+    context: Context,
+    upgrades: Option<Upgrades>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(listen(listener, context.clone(), router(context, upgrades), IdlePolicy::Close))
+}
+
+fn with_requirements() -> (Router<Context>, Requirements) {
+    let mut router = Router::new();
+    let mut requirements = Requirements::default();
     for route in all_routes() {
         for method in (route.methods)() {
-            let (path, method) = ((route.path)(), method.to_method_filter());
+            let path = (route.path)();
+            let method = method.to_method_filter();
             router = router.route(&path, (route.handler)(method));
             requirements.add(path, method, route);
         }
     }
     (router, requirements)
-});
+}
 
-pub(super) fn requirements() -> &'static Requirements {
-    &ROUTES.1
+fn recording(requirements: &Requirements, method: &Method, route: &str) -> Recording {
+    // Queries can be too long for a URL.
+    let reads = [Method::GET, Method::HEAD].contains(method) || route.starts_with("/prometheus/");
+    // Anybody can send these, and could fill the log with them.
+    let is_login = method == Method::POST && route.starts_with("/v1/login");
+    let is_traffic = !reads && requirements.is_traffic(route);
+    if !is_traffic && (!(reads || is_login) || requirements.is_audited(route)) {
+        Recording::Always
+    } else {
+        Recording::Never
+    }
 }
 
 /// The HTTP service of the API.
-pub fn router(context: Context) -> Router {
-    let origins = Arc::new(guard::Origins::new(&context));
-    let router = ROUTES
-        .0
-        .clone()
+pub fn router(context: Context, upgrades: Option<Upgrades>) -> Router {
+    let (router, requirements) = with_requirements();
+    let guard =
+        Arc::new(Guard { context: context.clone(), origins: Origins::new(&context), requirements });
+    let known = guard.clone();
+    let rule: RecordingRule =
+        Arc::new(move |method, route| recording(&known.requirements, method, route));
+    let router = router
         .fallback(unknown_route)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(CatchPanicLayer::custom(guard::after_panic))
-        .layer(from_fn_with_state((context.clone(), origins), guard::check))
-        .layer(from_fn_with_state(context.clone(), audit::record))
-        .layer(from_fn_with_state(context.clone(), guard::identify))
-        .layer(from_fn_with_state(context.clone(), guard::measure))
+        .layer(Extension(Arc::new(RestParts { live: LiveHub::default(), upgrades })))
+        .layer(CatchPanicLayer::custom(request_metrics::after_panic))
+        .layer(from_fn_with_state(guard, authorize::check))
+        .layer(from_fn_with_state((context.clone(), rule), audit::record))
+        .layer(from_fn_with_state(context.clone(), credentials::identify))
+        .layer(from_fn_with_state(context.clone(), request_metrics::measure))
         .with_state(context.clone());
     traces::with_spans(router, &context)
 }
@@ -66,18 +106,46 @@ async fn unknown_route(
         let why = format!("this is the API port; servers and agents use {join}");
         return tonic::Status::unimplemented(why).into_http();
     }
-    Problem::new(
+    ProblemResponse(Problem::new(
         StatusCode::NOT_FOUND,
         "unknown_route",
         format!("unknown route {method} {}; see /v1/openapi.json", uri.path()),
-    )
+    ))
     .into_response()
 }
 
-async fn method_not_allowed(method: Method, uri: Uri) -> impl IntoResponse {
-    Problem::new(
+async fn method_not_allowed(method: Method, uri: Uri) -> ProblemResponse {
+    ProblemResponse(Problem::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "method_not_allowed",
         format!("{} does not support {method}; see /v1/openapi.json", uri.path()),
-    )
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::routes::{ProjectSource, Requirement};
+    use crate::model::access::Permission;
+    use crate::model::access::{Kind, Verb};
+    use crate::openapi;
+
+    #[test]
+    fn every_operation_has_one_requirement() {
+        let document = serde_json::to_value(openapi()).unwrap();
+        let paths = document["paths"].as_object().unwrap().values();
+        let operations: usize = paths.map(|item| item.as_object().unwrap().len()).sum();
+        assert_eq!(with_requirements().1.operations(), operations);
+    }
+
+    #[test]
+    fn what_is_no_route_needs_a_token() {
+        let all = with_requirements().1;
+        assert_eq!(all.of(&Method::GET, None), Requirement::Token);
+        assert_eq!(all.of(&Method::PATCH, Some("/healthz")), Requirement::Token);
+        assert_eq!(all.of(&Method::HEAD, Some("/healthz")), Requirement::Nothing);
+        let write = Permission::new(Verb::Write, Kind::Variable);
+        let needs = all.of(&Method::PUT, Some("/v1/variables/{*path}"));
+        assert_eq!(needs, Requirement::Permission(write, ProjectSource::Project));
+    }
 }

@@ -2,16 +2,15 @@
 
 use axum::extract::State;
 
-use super::context::{Context, Indexed, blocking};
-use super::error::Problem;
-use super::extract::Params;
-use super::guard::ProjectScope;
 use super::page;
-use super::permissions::{Route, route};
 use super::proxies::add_port_problems;
 use super::view::Page;
 use super::view::query::ListJobs;
 use super::view::route::RouteRow;
+use crate::control::{Context, blocking};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::expose::ExposeSpec;
 use crate::model::name::{JobId, PortName};
 use crate::model::proxy::ProxyStatus;
@@ -27,12 +26,12 @@ pub(crate) const ROUTES: &[Route] = &[route!(list_routes, Read, Job, List)];
 pub(super) async fn list_routes(
     State(context): State<Context>,
     Params(query): Params<ListJobs>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<RouteRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<RouteRow>>, ProblemResponse> {
     let request = page::parse_request::<(JobId, PortName)>(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let reports = context.proxies.clone();
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let mut proxies = reports.all();
         for proxy in &mut proxies {
             proxy.ports.retain(|port| port.problem.is_some());
@@ -47,7 +46,7 @@ pub(super) async fn list_routes(
             .map(|(id, job, port)| ((id, port.0), row(&view.state, id, job, port, &proxies)));
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
-    .await
+    .await?)
 }
 
 fn row(

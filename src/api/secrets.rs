@@ -1,27 +1,26 @@
 //! `/v1/secrets`: values are sealed by the server that receives them, and only one route returns one.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use axum::{Extension, Json};
+use serde_json::json;
 
 use super::access::tokens::NO_STORE;
-use super::admission::check_password_file;
-use super::audit::details::{AuditDetails, flag, snapshot, with};
-use super::context::{Context, Indexed, project};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, PathParam, body_within};
-use super::guard::{Caller, ProjectScope};
 use super::page;
-use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::query::WriteHeaders;
 use super::view::secret::{
     ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
 };
-use crate::api::admission::check_exists;
 use crate::auth::keyring::key_name;
+use crate::control::admission::{check_exists, check_password_file};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{
+    IdempotencyKey, ListScope, NoIdempotencyKey, Params, PathParam, body_within,
+};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::SECRET_BYTES_MAX;
 use crate::model::configuration::OnChange;
 use crate::model::job::JobKind;
@@ -60,8 +59,8 @@ fn row(state: &ClusterState, id: &SecretId, version: &SecretVersion, is_newest: 
 pub(super) async fn list_secrets(
     State(context): State<Context>,
     Params(query): Params<ListSecrets>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<SecretRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<SecretRow>>, ProblemResponse> {
     let ask: page::PageRequest<SecretId> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
@@ -85,7 +84,7 @@ pub(super) async fn list_secret_versions(
     State(context): State<Context>,
     PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
-) -> Result<Indexed<Page<SecretRow>>, Problem> {
+) -> Result<Indexed<Page<SecretRow>>, ProblemResponse> {
     let id = SecretId { project: project(query.project.as_deref())?, name };
     let view = context.newest().await?;
     let versions =
@@ -105,7 +104,7 @@ pub(super) async fn read_secret(
     State(context): State<Context>,
     PathParam(name): PathParam<SecretName>,
     Params(query): Params<ReadSecret>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let id = SecretId { project: project(query.project.as_deref())?, name };
     let view = context.newest().await?;
     let secrets = view.state.secrets();
@@ -132,12 +131,12 @@ pub(super) async fn read_secret(
 )]
 pub(super) async fn write_secret(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
     IdempotencyKey(_key): IdempotencyKey,
     body: axum::body::Body,
-) -> Result<Json<SecretWritten>, Problem> {
+) -> Result<Json<SecretWritten>, ProblemResponse> {
     let value = body_within(body, SECRET_BYTES_MAX).await?;
     let id = SecretId { project: project(query.project.as_deref())?, name };
     check_exists(&context, &caller, &id.project).await?;
@@ -172,11 +171,11 @@ pub(super) async fn write_secret(
 )]
 pub(super) async fn remove_secret(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let id = SecretId { project: project(query.project.as_deref())?, name };
     context.propose(&caller, key, SecretChange::Remove { id }.into()).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -189,10 +188,10 @@ pub(super) async fn remove_secret(
 )]
 pub(super) async fn rekey(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<Rekey>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<Json<Rekeyed>, Problem> {
+) -> Result<Json<Rekeyed>, ProblemResponse> {
     let (key, versions) = context.vault.rekey(query.without_keyring).await?;
     let (key, versions) = (key_name(&key), versions as u64);
     caller
@@ -205,19 +204,4 @@ pub(super) async fn rekey(
 pub(super) fn lost(context: &Context) -> Vec<String> {
     let state = context.consensus.views().borrow().state.clone();
     state.secrets().lost().map(ToString::to_string).collect()
-}
-
-impl AuditDetails for SecretChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Put { id, .. } | Self::Remove { id } => {
-                json!({ "project": id.project, "secret": id.name.as_str() })
-            }
-            Self::RestoreWithoutKeys { length, checksum, keep_zk } => with(
-                snapshot(*length, *checksum),
-                json!({ "without_keyring": true, "keep_zk": flag(*keep_zk) }),
-            ),
-            Self::Keys { .. } | Self::Reseal { .. } => Value::Null,
-        }
-    }
 }

@@ -1,20 +1,19 @@
 //! `/v1/servers`: lists the members of the cluster, removes them, and transfers leadership.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use serde_json::json;
 
-use super::context::{Context, blocking};
-use super::error::Problem;
-use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, PathParam};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::server::{
     ChecksumReply, ControllerErrorRow, ServerRow, TransferReply, TransferRequest,
 };
 use crate::consensus::{Consistency, MemberStatus};
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, MemberId, MemberRole, Permission, Verb};
 use crate::model::name::ServerName;
 use crate::state::access::AccessChange;
@@ -35,7 +34,7 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(super) async fn list_servers(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<Page<ServerRow>>, Problem> {
+) -> Result<Json<Page<ServerRow>>, ProblemResponse> {
     context.check_joined()?;
     Ok(Json(Page { items: rows(&context).await, next_cursor: None }))
 }
@@ -68,9 +67,9 @@ pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
 )]
 pub(super) async fn list_controller_errors(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<Page<ControllerErrorRow>>, Problem> {
+) -> Result<Json<Page<ControllerErrorRow>>, ProblemResponse> {
     let mut items = Vec::new();
     if caller.may(Permission::new(Verb::Read, Kind::Server), None) {
         for MemberStatus { server, controller_errors, .. } in context.consensus.servers().await {
@@ -94,11 +93,11 @@ pub(super) async fn list_controller_errors(
 )]
 pub(super) async fn remove_server(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ServerName>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let found = check_exists(&context, &name).await;
     let member = MemberId { role: MemberRole::Server, name: name.to_string() };
     let is_secure = context.security.is_some();
@@ -107,7 +106,7 @@ pub(super) async fn remove_server(
         Ok(()) => context.consensus.remove_server(name.as_str()).await?,
         // An earlier request has removed it, and could not revoke its certificate.
         Err(_) if is_secure && admitted() => {}
-        Err(unknown) => return Err(unknown),
+        Err(unknown) => return Err(unknown.into()),
     }
     if is_secure {
         let revoked = context.change_access(&caller, None, AccessChange::Revoke { member }).await;
@@ -139,11 +138,11 @@ async fn check_exists(context: &Context, name: &ServerName) -> Result<(), Proble
 )]
 pub(super) async fn transfer_leadership(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<TransferRequest>,
-) -> Result<Json<TransferReply>, Problem> {
+) -> Result<Json<TransferReply>, ProblemResponse> {
     caller.audit.describe(json!({ "to": ask.to }));
     if let Some(to) = &ask.to {
         let to = to.parse().map_err(|error| Problem::invalid(format!("to: {error}")))?;
@@ -162,13 +161,13 @@ pub(super) async fn transfer_leadership(
 pub(super) async fn read_checksum(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<ChecksumReply>, Problem> {
+) -> Result<Json<ChecksumReply>, ProblemResponse> {
     let server = context.consensus.me().name.to_string();
     let view = context.consensus.read(Consistency::Stale).await?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let checksum = format!("{:016x}", view.state.checksum());
         let format = view.state.format();
         Json(ChecksumReply { server, applied_index: view.applied_index, checksum, format })
     })
-    .await
+    .await?)
 }

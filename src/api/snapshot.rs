@@ -2,11 +2,11 @@
 
 use std::io;
 
-use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
@@ -14,17 +14,16 @@ use orch_backup::TRAILER_BYTES;
 use xxhash_rust::xxh3::Xxh3;
 use zeroize::Zeroizing;
 
-use super::context::{Context, INDEX_HEADER, only_project};
-use super::error::Problem;
-use super::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_type};
-use super::guard::Caller;
-use super::permissions::{Route, route};
 use super::streamed_body::from_writer;
 use super::view::query::{RestoreSnapshot, SaveSnapshot};
 use super::view::server::{KEYRING_HEADER, RestoreReply};
 use crate::auth::keys;
 use crate::consensus::View;
+use crate::control::{Caller, Context, Problem, only_project};
 use crate::fault::{self, Point};
+use crate::http::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_type};
+use crate::http::reply::{INDEX_HEADER, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jute::txn::epoch_start;
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::name::ProjectName;
@@ -47,9 +46,9 @@ const BYTES: &str = "application/octet-stream";
 )]
 pub(super) async fn save_snapshot(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<SaveSnapshot>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let project = only_project(query.project.as_deref())?;
     let is_backup = project.is_none() && view.state.format() >= THIRD;
@@ -92,16 +91,16 @@ pub(super) async fn save_snapshot(
 )]
 pub(super) async fn restore_snapshot(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<RestoreSnapshot>,
     NoIdempotencyKey: NoIdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<RestoreReply>, Problem> {
+) -> Result<Json<RestoreReply>, ProblemResponse> {
     let only = only_project(query.project.as_deref())?;
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
     }
     if context.security.is_some() {
         // A snapshot of another cluster brings its tokens.
@@ -111,7 +110,7 @@ pub(super) async fn restore_snapshot(
     if let Err(problem) = add_keys(&context, &headers).await {
         // A client that is still sending would only see that its connection broke.
         let _ = to_bytes(body, API_BODY_BYTES_MAX).await;
-        return Err(problem);
+        return Err(problem.into());
     }
     let mut upload = SnapshotUpload {
         context,
@@ -126,7 +125,7 @@ pub(super) async fn restore_snapshot(
         // Before the response, so that a retry does not find leftovers.
         upload.discard().await;
     }
-    outcome.map(Json)
+    Ok(outcome.map(Json)?)
 }
 
 /// Gives all servers the keys that a snapshot of another cluster needs.

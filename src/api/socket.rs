@@ -13,10 +13,9 @@ use futures::{SinkExt, StreamExt};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::context::{Context, StreamSlot};
-use super::error::Problem;
 use super::view::allocation::{ExecControl, ExecExit, exec_channel};
 use crate::auth::session::PROTOCOL;
+use crate::control::{Context, Problem, StreamSlot};
 use crate::limits::{EXEC_MESSAGE_BYTES_MAX, SOCKET_WAITING_BYTES_MAX};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{Resize, SessionError, SessionFrame, StdinEnd};

@@ -2,21 +2,20 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
+use axum::{Extension, Json};
 
-use super::admission::{MissingSecret, admit};
-use super::context::{Context, project};
-use super::error::Problem;
-use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use super::from_state::job::warnings;
 use super::from_state::{expose, network_warnings, volume_warnings, workflow_warnings};
-use super::guard::Caller;
 use super::images::{self, ImageChanges};
-use super::permissions::{Route, route};
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
+use crate::control::admission::{MissingSecret, admit};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::jobfile::{self, Format};
 use crate::limits::IDEMPOTENCY_KEY_CHARS_MAX;
 use crate::model::alert::{RuleFile, RuleFileId};
@@ -107,16 +106,16 @@ fn invalid(kind: &str, problems: Vec<crate::model::problem::Problem>) -> Problem
 }
 
 impl<S: Send + Sync> FromRequest<S> for JobFileBody {
-    type Rejection = Problem;
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    type Rejection = ProblemResponse;
+    async fn from_request(request: Request, state: &S) -> Result<Self, ProblemResponse> {
         let media_type = media_type(request.headers());
         let format = match media_type.as_deref() {
             Some(ANY_FORMAT) => None,
             Some(other) => match Format::of_content_type(other) {
                 Some(format) => Some(format),
-                None => return Err(unsupported_media_type(Some(other), FORMATS)),
+                None => return Err(unsupported_media_type(Some(other), FORMATS).into()),
             },
-            None => return Err(unsupported_media_type(None, FORMATS)),
+            None => return Err(unsupported_media_type(None, FORMATS).into()),
         };
         let WholeBody(body) = WholeBody::from_request(request, state).await?;
         Ok(Self { body, format })
@@ -132,11 +131,11 @@ impl<S: Send + Sync> FromRequest<S> for JobFileBody {
 )]
 pub(super) async fn submit_jobs(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<Submit>,
     IdempotencyKey(key): IdempotencyKey,
     file: JobFileBody,
-) -> Result<Json<SubmitReply>, Problem> {
+) -> Result<Json<SubmitReply>, ProblemResponse> {
     let bytes = file.body.len();
     let jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
     // What they are checked against may have been written just now, at another server.
@@ -153,7 +152,8 @@ pub(super) async fn submit_jobs(
     if query.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(
             "?if_version= requires a job file with one job; this one has several",
-        ));
+        )
+        .into());
     }
     let checked = context.work.parse(bytes, move || {
         match state.find_cycle(&jobs.iter().collect::<Vec<_>>()) {
@@ -208,7 +208,7 @@ pub(super) async fn submit_jobs(
             },
         )?;
         let Reply::Job { version, changed } = outcome.reply else {
-            return Err(Problem::internal("unexpected reply from the state machine (bug)"));
+            return Err(Problem::internal("unexpected reply from the state machine (bug)").into());
         };
         let job = SubmittedJob {
             project: spec.project.to_string(),

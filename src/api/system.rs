@@ -7,12 +7,12 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::context::{Context, blocking};
-use super::error::Problem;
-use super::extract::{NoParams, Params};
 use super::from_state::job::{missing, why_unplaced};
-use super::permissions::{Route, route};
 use super::view::problem::ProblemDetails;
+use crate::control::{Context, Problem, blocking};
+use crate::http::extract::{NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
 use crate::model::quota::Measure;
@@ -47,7 +47,7 @@ pub(super) async fn read_openapi() -> Response {
 pub(super) async fn read_metrics(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let shared = context.clone();
     let text =
         blocking(&shared, move || with_current_gauges(&context, || context.metrics.render()))
@@ -62,6 +62,7 @@ pub fn with_current_gauges<T>(context: &Context, read: impl FnOnce() -> T) -> T 
     let state = context.consensus.views().borrow().state.clone();
     let now = context.consensus.state_time();
     context.gauges.refresh_and_read(&context.metrics, (&state, now), || {
+        crate::zk::export_gauges(&context.metrics, &state, now);
         refresh(context, &state);
         if let Some(acme) = &context.acme {
             let now = context.clock.now();
@@ -161,20 +162,22 @@ pub(super) async fn read_health() -> &'static str {
 )]
 pub(super) async fn read_readiness(
     State(context): State<Context>,
-) -> Result<&'static str, Problem> {
+) -> Result<&'static str, ProblemResponse> {
     // A linearizable read succeeds only if the server has caught up with its leader.
     let read = context.newest();
     match tokio::time::timeout(READY_TIMEOUT, read).await {
         Ok(Ok(_)) if context.consensus.is_raising_format_alone() => {
-            Err(Problem::unavailable("no_leader", "the server is still setting up its cluster"))
+            Err(Problem::unavailable("no_leader", "the server is still setting up its cluster")
+                .into())
         }
         Ok(Ok(_)) if !context.consensus.is_full_member() => {
-            Err(Problem::unavailable("no_leader", "the server is still joining its cluster"))
+            Err(Problem::unavailable("no_leader", "the server is still joining its cluster").into())
         }
-        Ok(read) => read.map(|_| "ready\n"),
+        Ok(read) => Ok(read.map(|_| "ready\n")?),
         Err(_) => Err(Problem::unavailable(
             "no_leader",
             format!("no leader answered within {} s", READY_TIMEOUT.as_secs()),
-        )),
+        )
+        .into()),
     }
 }

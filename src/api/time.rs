@@ -1,18 +1,17 @@
 //! `/v1/time`: compares cluster time with the clocks of the servers, and sets it to them.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
-use super::context::Context;
-use super::error::Problem;
-use super::extract::{NoIdempotencyKey, NoParams, Params};
-use super::permissions::{Route, route};
 use super::servers;
 use super::view::next_step::NextStep;
 use super::view::server::{ServerRow, SetTimeReply, TimeStatus, TimeWarning};
-use crate::api::guard::Caller;
 use crate::auth::identity::authority_warning;
 use crate::consensus::ProposeError;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{NoIdempotencyKey, NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::CLOCK_DIFFERENCE_MS;
 use crate::model::time::ahead_or_behind;
 use crate::state::{Command, Rejected, RejectedCode, State as ClusterState};
@@ -104,7 +103,7 @@ pub(super) fn warnings(
 pub(super) async fn read_time(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<TimeStatus>, Problem> {
+) -> Result<Json<TimeStatus>, ProblemResponse> {
     context.check_joined()?;
     let servers = servers::rows(&context).await;
     let state = context.consensus.views().borrow().state.clone();
@@ -120,17 +119,18 @@ pub(super) async fn read_time(
 )]
 pub(super) async fn set_time(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<Json<SetTimeReply>, Problem> {
+) -> Result<Json<SetTimeReply>, ProblemResponse> {
     let before = context.newest().await?.state.time_set();
     let servers = servers::rows(&context).await;
     let from = context.consensus.state_time();
     if context.newest().await?.state.time_set() != before {
         return Err(conflict(
             "cluster time was set by another request; see: orch server ls".into(),
-        ));
+        )
+        .into());
     }
     let moved_ms = correction(&servers).map_err(conflict)?;
     if moved_ms != 0 {

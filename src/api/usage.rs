@@ -1,17 +1,17 @@
 //! `GET /v1/usage`: live resource usage of nodes and replicas.
 
+use axum::Extension;
 use axum::extract::State;
 
-use super::context::{Context, Indexed, blocking};
-use super::error::Problem;
-use super::extract::Params;
 use super::from_state::allocation::state_name;
 use super::from_state::node;
-use super::guard::{Caller, ProjectScope};
 use super::measurements;
-use super::permissions::{Route, route};
 use super::view::query::UsageQuery;
 use super::view::usage::{AllocationUse, NodeUse, UsageReply};
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{AllocId, JobId, JobName};
@@ -29,10 +29,10 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_usage, Read, Job, List)];
 )]
 pub(super) async fn read_usage(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<UsageQuery>,
-    listed: ProjectScope,
-) -> Result<Indexed<UsageReply>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<UsageReply>, ProblemResponse> {
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
     let of = listed.of_job(job.as_ref())?;
@@ -53,7 +53,7 @@ pub(super) async fn read_usage(
         )
     })?;
     let now = context.clock.now();
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let wanted =
             |id: &JobId| of.includes(&id.project) && job.as_ref().is_none_or(|job| id.name == *job);
         let mut reply = reply(&view.state, &usage, now, wanted);
@@ -62,7 +62,7 @@ pub(super) async fn read_usage(
         }
         Indexed(view.applied_index, reply)
     })
-    .await
+    .await?)
 }
 
 fn reply(

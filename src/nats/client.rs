@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::api::{Context, Login};
+use crate::control::{Context, Login};
 use crate::endpoint::NatsEndpoint;
 use crate::model::name::ProjectName;
 use crate::output::Output;

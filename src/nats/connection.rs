@@ -11,8 +11,8 @@ use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::Context;
 use crate::client::Client;
+use crate::control::Context;
 use crate::endpoint::NatsEndpoint;
 use crate::handshake::{self, Handshake};
 use crate::jetstream::JetStream;

@@ -8,9 +8,9 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::api::Context;
 use crate::consensus::Consensus;
 use crate::consensus::controller::Supervisor;
+use crate::control::Context;
 use crate::limits::{NATS_CONNECTIONS_MAX, RPC_MESSAGE_BYTES_MAX};
 use crate::link::Link;
 use crate::model::name::ProjectName;

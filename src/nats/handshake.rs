@@ -8,9 +8,9 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::access::PERMISSIONS;
-use crate::api::{Context, Login};
 use crate::auth::sniff::sniff;
 use crate::client::Client;
+use crate::control::{Context, Login};
 use crate::endpoint::NatsEndpoint;
 use crate::limits::{NATS_LINE_BYTES_MAX, NATS_PAYLOAD_BYTES_MAX};
 use crate::model::name::ProjectName;

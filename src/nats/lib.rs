@@ -3,9 +3,9 @@
 //! Start at `endpoint`. A `connection` reads operations (`protocol`), checks them (`access`), and
 //! passes messages to the `router`, which queues them for clients (`output`) and servers (`link`).
 
-use orch_api as api;
 use orch_auth as auth;
 use orch_consensus as consensus;
+use orch_control as control;
 use orch_env::net;
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;

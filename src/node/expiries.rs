@@ -1,9 +1,9 @@
 //! Exports the expiry times of certificates that are not in the cluster's state.
 
 use super::security::ServerSecurity;
-use crate::api::{GaugeSources, export_expiries};
 use crate::auth::identity::expiries;
 use crate::auth::web::certificates;
+use crate::control::gauges::{GaugeSources, export_expiries};
 use crate::model::access::MemberRole;
 use crate::zookeeper::tls::TlsFiles;
 

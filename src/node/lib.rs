@@ -8,6 +8,7 @@ use orch_audit as audit_log;
 use orch_auth as auth;
 use orch_config as config;
 use orch_consensus as consensus;
+use orch_control as control;
 use orch_env::{self as env, clock, net, observe};
 use orch_model::{self as model, limits};
 use orch_nats as nats;

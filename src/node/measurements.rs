@@ -8,6 +8,7 @@ use crate::agent::measurements::next_point;
 use crate::api;
 use crate::clock::SharedClock;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::control;
 use crate::series::{SampleBatch, SampleGroup, SeriesStore, job_label};
 
 /// Measurements may take this part of their file system.
@@ -38,7 +39,7 @@ pub(super) async fn open(data_dir: &Path, size: u64, clock: &SharedClock) -> Opt
 }
 
 /// Exports the space of the data directory's file system, since a server's host may have no agent.
-pub(super) fn export_disk(data_dir: &Path, gauges: &api::GaugeSources) {
+pub(super) fn export_disk(data_dir: &Path, gauges: &control::gauges::GaugeSources) {
     let dir = data_dir.to_owned();
     gauges.add(move |metrics, _| {
         let Ok(stat) = rustix::fs::statvfs(&dir) else { return };
@@ -53,7 +54,7 @@ pub(super) fn export_disk(data_dir: &Path, gauges: &api::GaugeSources) {
 /// only callers who may read `/metrics` find them.
 #[derive(Clone)]
 pub(super) struct ServerSampler {
-    pub(super) api: api::Context,
+    pub(super) api: control::Context,
     pub(super) store: SeriesStore,
 }
 

@@ -11,10 +11,11 @@ use super::proxy::{RunningProxy, member};
 use super::running_server::Server;
 use super::{security, simulate};
 use crate::config::{ProcessConfig, StopSignals};
+use crate::control;
 use crate::env::Env;
 use crate::model::access::{MemberId, MemberRole};
 use crate::observe::metrics::Metrics;
-use crate::{agent, api, auth};
+use crate::{agent, auth};
 
 /// Runs `process` until it is stopped; calls `started` once all its parts work.
 ///
@@ -149,7 +150,7 @@ async fn run_parts(
 /// Sends changed settings to the parts that apply them.
 async fn reload(
     mut settings: watch::Receiver<ProcessConfig>,
-    rates: Option<api::ApiRateLimiter>,
+    rates: Option<control::ApiRateLimiter>,
     agent: Option<watch::Sender<agent::Config>>,
 ) {
     while settings.changed().await.is_ok() {

@@ -24,6 +24,7 @@ use crate::auth::keys::KeyStore;
 use crate::config::{ConsensusSettings, ServerPart, StopSignals};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
 use crate::consensus::{Consensus, Storage, Tuning, ZkEndpoint};
+use crate::control;
 use crate::env::staged_binaries::StagedBinaries;
 use crate::env::{Env, Offload, memory};
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
@@ -60,7 +61,7 @@ pub struct Server {
     audit: Option<AuditLog>,
     /// Why the server can't continue with its certificates.
     trust_ended: watch::Receiver<Option<String>>,
-    pub(super) rates: api::ApiRateLimiter,
+    pub(super) rates: control::ApiRateLimiter,
 }
 
 impl Server {
@@ -156,7 +157,7 @@ impl Server {
         let (planners, listeners) = (CancellationToken::new(), CancellationToken::new());
         let vault = Vault::new(consensus.clone(), keys);
         let signer = security.as_ref().map(|security| security.trust.signer.clone());
-        let gauges = api::GaugeSources::default();
+        let gauges = control::gauges::GaugeSources::default();
         security.iter().for_each(|security| expiries::export_members(security, &gauges));
 
         // Background work.
@@ -290,29 +291,35 @@ impl Server {
             serve_members(rpc, routes, &consensus, security.as_ref(), audit.clone(), &listeners);
 
         // The ports for REST.
-        let rates = api::ApiRateLimiter::new(part.rates);
+        let rates = control::ApiRateLimiter::new(part.rates);
         let offers = handle.offers().clone();
-        let mut context =
-            api::ContextParts::new(vault, Arc::new(handle), topics.clone(), metrics, clock.clone());
-        context.gauges = gauges;
-        context.offers = offers;
-        context.history = Some(history);
-        context.files = Some(files);
-        context.tracer = tracer;
-        context.proxies = proxy_reports;
-        context.acme = acme.map(Arc::new);
-        context.rates = rates.clone();
-        context.upgrades = part.allow_upgrade.then(|| upgrades(&data_dir, clock.random(), stop));
-        context.stop = listeners.clone();
-        context.on_loopback = on_loopback;
-        context.audit = audit.clone();
-        context.security = security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new);
-        let context = api::Context::from(context);
+        let context = control::Context::from(control::ContextParts {
+            gauges,
+            offers,
+            history: Some(history),
+            files: Some(files),
+            tracer,
+            proxies: proxy_reports,
+            acme: acme.map(Arc::new),
+            rates: rates.clone(),
+            stop: listeners.clone(),
+            on_loopback,
+            audit: audit.clone(),
+            security: security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new),
+            ..control::ContextParts::new(
+                vault,
+                Arc::new(handle),
+                topics.clone(),
+                metrics,
+                clock.clone(),
+            )
+        });
+        let upgrades = part.allow_upgrade.then(|| upgrades(&data_dir, clock.random(), stop));
         supervisor.spawn(api::SourceController(context.clone()));
         if let Some(store) = store {
             supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
         }
-        let mut tasks = vec![grpc, tokio::spawn(api::serve(api, context.clone()))];
+        let mut tasks = vec![grpc, tokio::spawn(api::start(api, context.clone(), upgrades))];
         if let Some((listener, endpoint)) = nats.zip(nats_endpoint) {
             tasks.push(tokio::spawn(endpoint.serve(listener, context.clone())));
         }
@@ -422,7 +429,7 @@ fn start_audit_log(
 fn advertise_zookeeper(
     consensus: &Consensus,
     config: &zookeeper::config::Config,
-    gauges: &api::GaugeSources,
+    gauges: &control::gauges::GaugeSources,
 ) {
     let (host, settings) = (consensus.me().api_addr, api::zk_settings(config));
     consensus.set_zk_endpoint(ZkEndpoint { settings, ..config.advertised_endpoint(&host) });

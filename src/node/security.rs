@@ -9,7 +9,6 @@ use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::error::NodeError;
-use crate::api;
 use crate::auth::config::Config;
 use crate::auth::gate::{GateRules, RefusedCall};
 use crate::auth::identity::MemberIdentity;
@@ -19,6 +18,7 @@ use crate::auth::signer::Signer;
 use crate::auth::{agent, secret_join, web};
 use crate::config::ServerPart;
 use crate::consensus::Consensus;
+use crate::control;
 use crate::env::Env;
 use crate::model::access::{MemberId, MemberRole};
 use crate::server::access::trust::TrustManager;
@@ -84,8 +84,8 @@ impl ServerSecurity {
     ///
     /// # Errors
     /// TLS can't be set up.
-    pub(super) fn api(&self) -> Result<api::ApiSecurity, NodeError> {
-        Ok(api::ApiSecurity {
+    pub(super) fn api(&self) -> Result<control::ApiSecurity, NodeError> {
+        Ok(control::ApiSecurity {
             acceptor: web::acceptor(self.web.clone(), false)?,
             client_cert_acceptor: web::acceptor(self.web.clone(), true)?,
             names: [self.config.names.clone(), self.web.names()].concat(),

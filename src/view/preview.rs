@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::Time;
+use crate::model::preview::PreviewSpec;
 
 /// The settings of previews. They need write:project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -46,4 +47,17 @@ pub struct PreviewRow {
     /// The end of its lifetime, while it exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
+}
+
+impl From<&PreviewSpec> for PreviewSettings {
+    fn from(spec: &PreviewSpec) -> Self {
+        Self {
+            branches: spec.branches.clone(),
+            like: Some(spec.like.to_string()),
+            max: (!spec.max.is_empty()).then(|| spec.max.to_string()),
+            lifetime: Some(spec.lifetime.to_string()),
+            limit: Some(spec.limit),
+            domain: Some(spec.domain.clone()),
+        }
+    }
 }

@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use super::access::TokenCreated;
 use super::time::Time;
+use crate::model::issuer::{AuthMethod, Issuer};
 
 /// A role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -206,3 +207,28 @@ macro_rules! without_fields {
     )*};
 }
 without_fields!(IssuerSettings, LoginBegun, LoginAnswer, LoginFinished, DeviceBegun, DevicePoll);
+
+impl From<&Issuer> for IssuerRow {
+    fn from(issuer: &Issuer) -> Self {
+        let settings = match issuer.proof.clone() {
+            AuthMethod::Certificates(text) => {
+                IssuerSettings { client_ca: Some(text), ..Default::default() }
+            }
+            AuthMethod::Oidc(provider) => IssuerSettings {
+                url: Some(provider.url),
+                ca: provider.authorities,
+                client_id: provider.client_id,
+                scopes: provider.scopes,
+                audience: provider.audience,
+                user_claim: Some(provider.user_claim),
+                groups_claim: Some(provider.groups_claim),
+                groups_separator: provider.groups_separator,
+                require: provider.require,
+                ttl: Some(provider.ttl.to_string()),
+                ..Default::default()
+            },
+        };
+        let (changed_at, changed_by) = (issuer.changed_at.into(), issuer.changed_by.clone());
+        Self { name: issuer.name.to_string(), settings, changed_at, changed_by }
+    }
+}

@@ -1,18 +1,17 @@
 //! `/v1/authorities`: the certificate authorities of the cluster.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::access::{AuthorityRow, RotateRequest};
 use crate::api::view::query::{Read, WriteHeaders};
 use crate::auth::authority::to_pem;
 use crate::auth::secret::digest;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{AUTHORITY_KEPT_MS, AUTHORITY_KEPT_MS_MAX, AUTHORITY_KEPT_MS_MIN};
 use crate::model::access::Authority;
 use crate::model::time::Millis;
@@ -30,9 +29,9 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(crate) async fn list_authorities(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<Read>,
-) -> Result<Json<Page<AuthorityRow>>, Problem> {
+) -> Result<Json<Page<AuthorityRow>>, ProblemResponse> {
     context.require_secure(&caller)?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
@@ -50,11 +49,11 @@ pub(crate) async fn list_authorities(
 )]
 pub(crate) async fn rotate_authority(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<RotateRequest>,
-) -> Result<Json<AuthorityRow>, Problem> {
+) -> Result<Json<AuthorityRow>, ProblemResponse> {
     let security = context.require_secure(&caller)?;
     let keep = parse_keep(ask.keep.as_deref())?;
     let (old, authority) =

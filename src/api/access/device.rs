@@ -1,22 +1,21 @@
 //! `/v1/login/device`: logins by the device flow (RFC 8628), for machines without a browser. The client
 //! polls, and each poll is one request to the issuer, so that servers keep nothing.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::login::{LoginAttempt, internal};
 use super::tokens::NO_STORE;
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::role::{
     DeviceBegun, DevicePending, DevicePoll, DeviceRequest, LoginFinished,
 };
 use crate::auth::secret::random;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::JWT_BYTES_MAX;
 use crate::server::issuers::{DevicePollResult, LoginTicket};
 
@@ -30,11 +29,11 @@ pub(crate) const ROUTES: &[Route] =
 )]
 pub(crate) async fn begin_device_login(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<DeviceRequest>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     context.rates.device_login(caller.from.ip(), context.clock.uptime())?;
     let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     let (own, secret) = (random().map_err(internal)?, attempt.secret().await?);
@@ -59,11 +58,11 @@ pub(crate) async fn begin_device_login(
 )]
 pub(crate) async fn finish_device_login(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<DevicePoll>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     context.rates.device_poll(caller.from.ip(), context.clock.uptime())?;
     let parts = ask.ticket.split_once(' ').filter(|_| ask.ticket.len() <= JWT_BYTES_MAX);
     let (own, device_code) = parts
@@ -87,5 +86,5 @@ pub(crate) async fn finish_device_login(
             }
         }
     };
-    attempt.count_failure(answer.await).await
+    Ok(attempt.count_failure(answer.await).await?)
 }

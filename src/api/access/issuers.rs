@@ -1,20 +1,19 @@
 //! `/v1/issuers`: the identity providers that the cluster trusts.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::tokens::ttl;
-use crate::api::context::{Context, Indexed};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{IssuerRow, IssuerSettings};
 use crate::auth::client::Authorities;
 use crate::auth::client::private_url;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::{CLAIM_BYTES_MAX, ISSUER_ANSWER_BYTES_MAX, LOGIN_MS_MAX, ROLE_RULES_MAX};
 use crate::model::issuer::{AuthMethod, Issuer, OidcProvider};
 use crate::model::name::IssuerName;
@@ -33,29 +32,6 @@ pub(crate) const ROUTES: &[Route] = &[
 const DEFAULT_LOGIN_TTL: Millis = Millis::from_secs(12 * 3600);
 const OPENID: &str = "openid";
 
-pub(crate) fn issuer_row(issuer: &Issuer) -> IssuerRow {
-    let settings = match issuer.proof.clone() {
-        AuthMethod::Certificates(text) => {
-            IssuerSettings { client_ca: Some(text), ..Default::default() }
-        }
-        AuthMethod::Oidc(provider) => IssuerSettings {
-            url: Some(provider.url),
-            ca: provider.authorities,
-            client_id: provider.client_id,
-            scopes: provider.scopes,
-            audience: provider.audience,
-            user_claim: Some(provider.user_claim),
-            groups_claim: Some(provider.groups_claim),
-            groups_separator: provider.groups_separator,
-            require: provider.require,
-            ttl: Some(provider.ttl.to_string()),
-            ..Default::default()
-        },
-    };
-    let (changed_at, changed_by) = (issuer.changed_at.into(), issuer.changed_by.clone());
-    IssuerRow { name: issuer.name.to_string(), settings, changed_at, changed_by }
-}
-
 /// Issuers by name, without orch's secrets there.
 #[utoipa::path(
     get, path = "/v1/issuers", tag = "access",
@@ -63,12 +39,12 @@ pub(crate) fn issuer_row(issuer: &Issuer) -> IssuerRow {
 )]
 pub(crate) async fn list_issuers(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Indexed<Page<IssuerRow>>, Problem> {
+) -> Result<Indexed<Page<IssuerRow>>, ProblemResponse> {
     context.require_secure(&caller)?;
     let view = context.newest().await?;
-    let items = view.state.roles().issuers().map(|issuer| issuer_row(issuer)).collect();
+    let items = view.state.roles().issuers().map(|issuer| IssuerRow::from(&**issuer)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 
@@ -82,12 +58,12 @@ pub(crate) async fn list_issuers(
 )]
 pub(crate) async fn put_issuer(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<IssuerName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(_key): IdempotencyKey,
     JsonBody(ask): JsonBody<IssuerSettings>,
-) -> Result<Json<IssuerRow>, Problem> {
+) -> Result<Json<IssuerRow>, ProblemResponse> {
     context.require_secure(&caller)?;
     caller.needs_all("an issuer can name anybody, which includes")?;
     let mut proof = proof(&ask)?;
@@ -101,7 +77,7 @@ pub(crate) async fn put_issuer(
     }
     let (changed_at, changed_by) = (context.consensus.state_time(), caller.name().to_owned());
     let issuer = Issuer { name, proof, changed_at, changed_by };
-    let row = issuer_row(&issuer);
+    let row = IssuerRow::from(&issuer);
     context.propose(&caller, None, RoleChange::PutIssuer(issuer).into()).await?;
     Ok(Json(row))
 }
@@ -114,11 +90,11 @@ pub(crate) async fn put_issuer(
 )]
 pub(crate) async fn remove_issuer(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<IssuerName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.require_secure(&caller)?;
     context.propose(&caller, key, RoleChange::RemoveIssuer(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,19 +1,18 @@
 //! `POST /v1/join-tokens`: tokens with which hosts join the cluster.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::tokens::{NO_STORE, ttl};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::access::{JoinTokenCreated, JoinTokenRequest};
 use crate::api::view::query::WriteHeaders;
 use crate::auth::secret::{JoinSecret, digest};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{JOIN_TOKEN_MS, JOIN_TOKEN_MS_MAX};
 use crate::model::access::{JoinToken, MemberRole};
 use crate::model::time::Millis;
@@ -30,17 +29,17 @@ pub(crate) const ROUTES: &[Route] = &[route!(create_join_token, Write, Token, Cl
 )]
 pub(crate) async fn create_join_token(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<JoinTokenRequest>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let security = context.require_secure(&caller)?;
     let role: MemberRole =
         ask.role.parse().map_err(|error| Problem::invalid(format!("role: {error}")))?;
     let ttl = ttl(ask.ttl.as_deref(), JOIN_TOKEN_MS_MAX)?.unwrap_or(Millis(JOIN_TOKEN_MS));
     if ask.uses == Some(0) {
-        return Err(Problem::invalid("uses: 0 is out of range; must be at least 1"));
+        return Err(Problem::invalid("uses: 0 is out of range; must be at least 1").into());
     }
     if role == MemberRole::Server {
         caller.needs_all("role server includes")?;

@@ -6,20 +6,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use zeroize::Zeroizing;
 
 use super::tokens::{NO_STORE, row};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, pairs_of};
-use crate::api::guard::{
-    Caller, https_required, issuer_unreachable, throttle_failed_login, unauthenticated, verify_jwt,
-};
-use crate::api::permissions::{Route, route};
 use crate::api::view::access::TokenCreated;
 use crate::api::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginFinished, LoginRequest};
 use crate::auth::claims::{Claims, quoted};
@@ -27,6 +20,13 @@ use crate::auth::client::private_url;
 use crate::auth::jwt::Jwt;
 use crate::auth::oauth::OauthError;
 use crate::auth::secret::{api_secret, digest, random};
+use crate::control::caller::{https_required, unauthenticated};
+use crate::control::federated::{issuer_unreachable, verify_jwt};
+use crate::control::identity::throttle_failed_login;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, pairs_of};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{CLAIM_BYTES_MAX, ISSUER_REQUESTS_MAX, JWT_BYTES_MAX, USER_GROUPS_MAX};
 use crate::model::access::{ApiToken, Digest};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder, User};
@@ -84,11 +84,11 @@ fn check_redirect(redirect_uri: &str) -> Result<(), Problem> {
 )]
 pub(crate) async fn begin_login(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<LoginRequest>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let LoginAttempt { issuer, provider, .. } =
         LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     check_redirect(&ask.redirect_uri)?;
@@ -106,11 +106,11 @@ pub(crate) async fn begin_login(
 )]
 pub(crate) async fn finish_login(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<LoginAnswer>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     check_redirect(&ask.redirect_uri)?;
     let ticket = LoginTicket(&ask.ticket);
@@ -127,7 +127,7 @@ pub(crate) async fn finish_login(
         })?;
         attempt.finish(&caller, client, &tokens, Some(&ticket.nonce())).await
     };
-    attempt.count_failure(answer.await).await
+    Ok(attempt.count_failure(answer.await).await?)
 }
 
 /// The authorization code in the query of the redirect.
@@ -360,10 +360,10 @@ fn remedy(user: &User, roles: &Roles, is_left_out: bool) -> String {
 )]
 pub(crate) async fn end_login(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let is_login =
         |token: &&Arc<ApiToken>| token.holder.is_some() && token.digest != Digest::default();
     if let Some(token) = caller.token()?.filter(is_login) {

@@ -10,7 +10,7 @@ pub(super) mod session;
 pub(super) mod tokens;
 pub(super) mod whoami;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[
     authorities::ROUTES,
     device::ROUTES,
     issuers::ROUTES,

@@ -1,26 +1,20 @@
 //! `/v1/roles`: custom roles, and the bindings of all roles. Callers can only grant permissions
 //! that they have.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::{Extension, Json};
 
-use super::issuers::issuer_row;
-use crate::api::admission::check_exists;
-use crate::api::audit::details::{AuditDetails, with};
-use crate::api::context::{Context, Indexed, only_project};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{BindingRow, RoleRequest, RoleRow};
-use crate::auth::secret::digest;
+use crate::control::admission::check_exists;
+use crate::control::{Caller, Context, Problem, only_project};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::ROLE_RULES_MAX;
 use crate::model::access::{Kind, Permission, Role, Verb};
-use crate::model::issuer::Issuer;
 use crate::model::name::RoleName;
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject};
 use crate::state::roles::{GrantedRole, RoleChange, RoleDefinition};
@@ -40,9 +34,9 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(crate) async fn list_roles(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Indexed<Page<RoleRow>>, Problem> {
+) -> Result<Indexed<Page<RoleRow>>, ProblemResponse> {
     context.require_secure(&caller)?;
     let view = context.newest().await?;
     let roles = view.state.roles();
@@ -76,16 +70,16 @@ pub(crate) async fn list_roles(
 )]
 pub(crate) async fn put_role(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<RoleRequest>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.require_secure(&caller)?;
     if !(1..=ROLE_RULES_MAX).contains(&ask.rules.len()) {
         let detail = format!("rules: must be 1 to {ROLE_RULES_MAX}, for example write:job:web-*");
-        return Err(Problem::invalid(detail));
+        return Err(Problem::invalid(detail).into());
     }
     let rules = ask.rules.iter().map(|rule| rule.parse()).collect::<Result<Vec<RoleRule>, _>>();
     let rules = rules.map_err(|error| Problem::invalid(format!("rules: {error}")))?;
@@ -104,11 +98,11 @@ pub(crate) async fn put_role(
 )]
 pub(crate) async fn remove_role(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.require_secure(&caller)?;
     context.propose(&caller, key, RoleChange::Remove(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -132,12 +126,12 @@ fn binding(caller: &Caller, role: RoleName, ask: &BindingRow) -> Result<RoleBind
 )]
 pub(crate) async fn bind_role(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<BindingRow>,
-) -> Result<Json<BindingRow>, Problem> {
+) -> Result<Json<BindingRow>, ProblemResponse> {
     context.require_secure(&caller)?;
     let binding = binding(&caller, name, &ask)?;
     // From then on, only those who have the role can change the job.
@@ -173,39 +167,15 @@ pub(crate) async fn bind_role(
 )]
 pub(crate) async fn unbind_role(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<BindingRow>,
-) -> Result<Json<BindingRow>, Problem> {
+) -> Result<Json<BindingRow>, ProblemResponse> {
     context.require_secure(&caller)?;
     let binding = binding(&caller, name, &ask)?;
     let row = BindingRow { subject: binding.subject.to_string(), ..ask };
     context.propose(&caller, key, RoleChange::Unbind(binding).into()).await?;
     Ok(Json(row))
-}
-
-impl AuditDetails for RoleChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Put(role) => json!({ "role": role.name, "rules": role.rules }),
-            Self::Remove(name) => json!({ "role": name }),
-            Self::Bind(binding) | Self::Unbind(binding) => {
-                let RoleBinding { subject, role, project } = binding;
-                json!({ "subject": subject, "role": role, "project": project })
-            }
-            Self::PutIssuer(new) => issuer_details(new),
-            Self::RemoveIssuer(name) => json!({ "issuer": name }),
-        }
-    }
-}
-
-/// Its settings as the API shows them, with digests for the texts of certificates.
-fn issuer_details(issuer: &Issuer) -> Value {
-    let mut settings = issuer_row(issuer).settings;
-    for text in [&mut settings.ca, &mut settings.client_ca].into_iter().flatten() {
-        *text = format!("sha256:{}", digest(text.as_bytes()));
-    }
-    with(json!({ "issuer": issuer.name }), json!(settings))
 }

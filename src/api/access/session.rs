@@ -2,19 +2,19 @@
 
 use std::fmt::Write as _;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::tokens::NO_STORE;
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{NoIdempotencyKey, NoParams, Params};
-use crate::api::guard::{Caller, bearer};
-use crate::api::permissions::{Route, route};
 use crate::api::view::access::SessionOpened;
 use crate::auth::session::{COOKIE, split_secret};
+use crate::control::{Caller, Context, Problem};
+use crate::http::credentials::bearer;
+use crate::http::extract::{NoIdempotencyKey, NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 
 pub(crate) const ROUTES: &[Route] = &[route!(open_session, Token), route!(close_session, Tls)];
 
@@ -36,11 +36,11 @@ fn cookie(half: &str, seconds: u32) -> Result<HeaderValue, Problem> {
 )]
 pub(crate) async fn open_session(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     context.require_secure(&caller)?;
     let token = headers.get(header::AUTHORIZATION).and_then(|header| bearer(header.as_bytes()));
     let token = token.ok_or_else(|| {
@@ -60,6 +60,6 @@ pub(crate) async fn open_session(
 pub(crate) async fn close_session(
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     Ok(([(header::SET_COOKIE, cookie("", 0)?)], StatusCode::NO_CONTENT).into_response())
 }

@@ -1,23 +1,20 @@
 //! `/v1/tokens`: API tokens of people and programs.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use axum::{Extension, Json};
+use serde_json::json;
 
-use crate::api::audit::details::{AuditDetails, flag};
-use crate::api::context::{Context, Indexed};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
-use crate::api::guard::Caller;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::access::{TokenBinding, TokenCreated, TokenRequest, TokenRow};
 use crate::api::view::query::{List, WriteHeaders};
-use crate::api::view::time::Time;
 use crate::auth::secret::{api_secret, digest};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::API_TOKEN_MS_MAX;
 use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Digest, Permission};
 use crate::model::name::TokenName;
@@ -43,9 +40,9 @@ pub(crate) const NO_STORE: [(HeaderName, HeaderValue); 1] =
 )]
 pub(crate) async fn list_tokens(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<List>,
-) -> Result<Indexed<Page<TokenRow>>, Problem> {
+) -> Result<Indexed<Page<TokenRow>>, ProblemResponse> {
     context.require_secure(&caller)?;
     let ask: page::PageRequest<TokenName> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
@@ -67,11 +64,11 @@ pub(crate) async fn list_tokens(
 )]
 pub(crate) async fn create_token(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<TokenRequest>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     context.require_secure(&caller)?;
     let now = context.consensus.state_time();
     let mut token = token(&ask, now, caller.name())?;
@@ -83,7 +80,7 @@ pub(crate) async fn create_token(
             "token without permissions; set role (viewer, operator, developer or admin) or allow, \
              for example read:metrics, or first bind a role to its name, or make that a member of a \
              project",
-        ));
+        ).into());
     }
     for (project, role) in roles.iter().flatten() {
         caller.needs_role(*role, project, &format!("token {}", token.name))?;
@@ -123,11 +120,11 @@ pub(crate) async fn create_token(
 )]
 pub(crate) async fn revoke_token(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<TokenName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     context.require_secure(&caller)?;
     context.change_access(&caller, key, AccessChange::RevokeToken { name }).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -195,42 +192,6 @@ pub(crate) fn ttl(text: Option<&str>, max: u64) -> Result<Option<Millis>, Proble
         return Ok(Some(ttl));
     }
     Err(Problem::invalid(format!("ttl: {text} is out of range; must be 1ms to {}", Millis(max))))
-}
-
-impl AuditDetails for AccessChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::CreateToken { token: new, .. } => token_details(new),
-            Self::RevokeToken { name } => json!({ "token": name }),
-            Self::CreateJoinToken { token, rotate } => json!({
-                "role": token.role,
-                "uses": token.uses_left,
-                "expires_at": Time(token.expires_at),
-                "rotate": flag(*rotate),
-            }),
-            Self::RotateAuthority { authority, until, .. } => json!({
-                "authority": digest(&authority.certificate).to_string(),
-                "old_trusted_until": Time(*until),
-            }),
-            Self::Revoke { member } => json!({ "member": member.to_string() }),
-            Self::FoundAuthority { .. }
-            | Self::Admit { .. }
-            | Self::AdmitOwn { .. }
-            | Self::AdmitBySecret { .. }
-            | Self::DeclareToken { .. } => Value::Null,
-        }
-    }
-}
-
-fn token_details(token: &ApiToken) -> Value {
-    json!({
-        "token": token.name,
-        "role": token.role,
-        "project": token.project,
-        "allow": token.allow,
-        "expires_at": token.expires_at.map(Time),
-        "groups": token.holder.as_ref().and_then(|holder| Some(&holder.user()?.groups)),
-    })
 }
 
 #[cfg(test)]

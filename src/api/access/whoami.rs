@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use axum::Json;
+use axum::{Extension, Json};
 
-use crate::api::context::project;
-use crate::api::error::Problem;
-use crate::api::extract::{NoParams, Params};
-use crate::api::guard::{Caller, describe_token};
-use crate::api::permissions::{Route, route};
 use crate::api::view::access::{CanQuery, CanReply, Whoami};
+use crate::control::caller::describe_token;
+use crate::control::{Caller, Problem, project};
+use crate::http::extract::{NoParams, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Permission, Role};
 use crate::model::name::ProjectName;
 use crate::model::role::Subject;
@@ -22,9 +22,9 @@ pub(crate) const ROUTES: &[Route] = &[route!(whoami, Token), route!(can, Token)]
     responses((status = 200, body = Whoami)),
 )]
 pub(crate) async fn whoami(
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<Whoami>, Problem> {
+) -> Result<Json<Whoami>, ProblemResponse> {
     let token = caller.token()?;
     let project = token.and_then(|token| token.project.as_ref());
     let allowed = |project| {
@@ -65,9 +65,9 @@ pub(crate) async fn whoami(
     responses((status = 200, body = CanReply)),
 )]
 pub(crate) async fn can(
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<CanQuery>,
-) -> Result<Json<CanReply>, Problem> {
+) -> Result<Json<CanReply>, ProblemResponse> {
     let permission: Permission = format!("{}:{}", query.verb, query.kind)
         .parse()
         .map_err(|error| Problem::invalid(format!("?verb=&kind=: {error}")))?;

@@ -1,16 +1,15 @@
 //! `GET /v1/project-comparison`: use, waste, cost and trend of all projects.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
 use super::windows::{DAY_MS, HOUR_MS, Windows};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::Caller;
 use crate::api::measurements::reader::{history, report};
-use crate::api::permissions::{Route, route};
 use crate::api::projects::usage::{COMPONENTS, cost, prices};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::Params;
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::series::analysis::forecast::{mean, present, steady_slope};
 use crate::view::advice::{ComparedProject, ComparisonQuery, ProjectComparison};
@@ -25,12 +24,12 @@ pub(crate) const ROUTES: &[Route] = &[route!(compare_projects, Read, Project, Bo
 )]
 pub(super) async fn compare_projects(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ComparisonQuery>,
-) -> Result<Json<ProjectComparison>, Problem> {
+) -> Result<Json<ProjectComparison>, ProblemResponse> {
     let days = query.days.unwrap_or(7);
     if !(1..=30).contains(&days) {
-        return Err(Problem::bad_request("?days= must be 1 to 30"));
+        return Err(Problem::bad_request("?days= must be 1 to 30").into());
     }
     let state = context.newest().await?.state;
     let mut names: Vec<_> = state.projects().all().map(|one| one.name.clone()).collect();

@@ -9,5 +9,5 @@ mod report;
 mod resize;
 mod windows;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[compare::ROUTES, report::ROUTES, resize::ROUTES];

@@ -1,18 +1,17 @@
 //! `GET /v1/advice`: collects the advice for jobs, quotas and the cluster.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
 use super::capacity;
 use super::jobs::{JobAdvisor, JobSeries};
 use super::windows::{DAY_MS, Windows, format_days};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::{Caller, ProjectScope};
 use crate::api::measurements::reader::{history, report};
-use crate::api::permissions::{Route, route};
 use crate::api::projects::usage::prices;
+use crate::control::{Caller, Context, Problem, ProjectScope};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName};
@@ -47,16 +46,17 @@ fn is_sized(job: &Job) -> bool {
 )]
 pub(super) async fn read_advice(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<AdviceQuery>,
-    listed: ProjectScope,
-) -> Result<Json<AdviceReport>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Json<AdviceReport>, ProblemResponse> {
     let length = duration("history", query.history.as_deref(), 8 * DAY_MS)?;
     let min = duration("min_history", query.min_history.as_deref(), length.min(DAY_MS))?;
     if !(WINDOW_MS..=30 * DAY_MS).contains(&length) || min > length {
         return Err(Problem::bad_request(
             "history must be 5m to 30d, and not below the minimum history; use for example 14d",
-        ));
+        )
+        .into());
     }
     let only = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let only = only.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
@@ -68,7 +68,8 @@ pub(super) async fn read_advice(
         if !is_sized(state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?) {
             return Err(Problem::invalid(format!(
                 "job {id} is not a running service or system job; advice covers only those"
-            )));
+            ))
+            .into());
         }
     }
     let (now, is_kept) = (context.clock.now(), history(&context)?.is_enabled());

@@ -5,18 +5,17 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use serde_json::{Value, json};
 
-use crate::api::admission::{MissingSecret, admit_one, check_jobs};
-use crate::api::context::{Context, project};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, Params, PathParam};
-use crate::api::guard::Caller;
 use crate::api::jobs::job_changed_reply;
-use crate::api::permissions::{Route, route};
 use crate::api::plan::plan_change;
+use crate::control::admission::{MissingSecret, admit_one, check_jobs};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{IdempotencyKey, JsonBody, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{TASK_CORES_MAX, TASK_MEMORY_BYTES_MIN};
 use crate::model::access::Verb;
 use crate::model::job::{JobSpec, TaskSpec};
@@ -42,11 +41,11 @@ const MIB: u64 = 1 << 20;
 )]
 pub(super) async fn plan_resize(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     JsonBody(request): JsonBody<ResizeRequest>,
-) -> Result<Json<JobPlan>, Problem> {
+) -> Result<Json<JobPlan>, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let state = context.newest().await?.state;
     let (spec, command) = prepare(&state, &id, &request)?;
@@ -63,12 +62,12 @@ pub(super) async fn plan_resize(
 )]
 pub(super) async fn resize_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(request): JsonBody<ResizeRequest>,
-) -> Result<Json<JobChanged>, Problem> {
+) -> Result<Json<JobChanged>, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let state = context.newest().await?.state;
     let (spec, mut command) = prepare(&state, &id, &request)?;
@@ -77,7 +76,7 @@ pub(super) async fn resize_job(
     if let Command::ResizeJob { spec, .. } = &mut command {
         *spec = Arc::clone(&job);
     }
-    job_changed_reply(id, context.propose_jobs(&caller, key, command, &[job]).await?.reply)
+    Ok(job_changed_reply(id, context.propose_jobs(&caller, key, command, &[job]).await?.reply)?)
 }
 
 /// Builds on the version that the request names, so that a retry is the same command. Apply checks

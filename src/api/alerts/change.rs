@@ -3,21 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::{Extension, Json};
 
-use crate::api::admission::check_exists;
-use crate::api::audit::details::AuditDetails;
-use crate::api::context::{Context, only_project};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, PathParam};
-use crate::api::guard::Caller;
 use crate::api::measurements::reader::{history, millis, run_in_queue};
-use crate::api::permissions::{Route, route};
 use crate::api::submit::JobFileBody;
-use crate::api::work_queues::{READ_TIMEOUT, panicked, timed_out};
+use crate::control::admission::check_exists;
+use crate::control::work_queues::{READ_TIMEOUT, panicked, timed_out};
+use crate::control::{Caller, Context, Problem, only_project};
+use crate::http::extract::{IdempotencyKey, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::alert::RuleFile;
 use crate::model::name::ProjectName;
@@ -87,12 +84,12 @@ async fn describe(context: &Context, file: Arc<RuleFile>) -> RuleFileReport {
 )]
 pub(super) async fn put_rule_file(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RuleOwnerQuery>,
     IdempotencyKey(key): IdempotencyKey,
     body: JobFileBody,
-) -> Result<Json<RuleFileReport>, Problem> {
+) -> Result<Json<RuleFileReport>, ProblemResponse> {
     let project = owner(&caller, WRITE, query.project.as_deref())?;
     caller.needs(READ_METRICS, project.as_ref())?;
     if !(1..=100).contains(&name.len())
@@ -100,7 +97,8 @@ pub(super) async fn put_rule_file(
     {
         return Err(Problem::invalid(
             "invalid name of a rule file; use 1 to 100 letters, digits, dots, _ and -",
-        ));
+        )
+        .into());
     }
     if let Some(project) = &project {
         check_exists(&context, &caller, project).await?;
@@ -118,11 +116,11 @@ pub(super) async fn put_rule_file(
 )]
 pub(super) async fn remove_rule_file(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RuleOwnerQuery>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let project = owner(&caller, WRITE, query.project.as_deref())?;
     context.propose(&caller, key, AlertChange::Remove((project, name)).into()).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -136,16 +134,18 @@ pub(super) async fn remove_rule_file(
 )]
 pub(super) async fn test_rule_file(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<RuleTestQuery>,
     body: JobFileBody,
-) -> Result<Json<RuleFileReport>, Problem> {
+) -> Result<Json<RuleFileReport>, ProblemResponse> {
     let project = owner(&caller, READ_METRICS, query.project.as_deref())?;
     let file = Arc::new(body.rules(&context, (project, "test".to_owned())).await?);
     let now = context.clock.now();
     let since = query.since.map_or(now - DAY, |since| since.0);
     if since > now || now.since(since).0 > 366 * DAY.0 {
-        return Err(Problem::invalid("since is out of range; use a time within the last year"));
+        return Err(
+            Problem::invalid("since is out of range; use a time within the last year").into()
+        );
     }
     let mut report = describe(&context, file.clone()).await;
     let work = move |mut reader: MetricsReader| async move {
@@ -191,11 +191,11 @@ async fn switch(
 )]
 pub(super) async fn enable_alert_rule(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RuleOwnerQuery>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let change = switch(&context, &caller, &query, name, true).await?;
     context.propose(&caller, key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -209,27 +209,12 @@ pub(super) async fn enable_alert_rule(
 )]
 pub(super) async fn disable_alert_rule(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RuleOwnerQuery>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let change = switch(&context, &caller, &query, name, false).await?;
     context.propose(&caller, key, change.into()).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-impl AuditDetails for AlertChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Put(file) => {
-                json!({ "project": file.project, "file": file.name, "rules": file.rules().count() })
-            }
-            Self::Remove((project, name)) => json!({ "project": project, "file": name }),
-            Self::Switch(project, name, on) => {
-                json!({ "project": project, "rule": name, "enabled": on })
-            }
-            Self::Activate(_) | Self::Resolve(_) | Self::Health(..) => Value::Null,
-        }
-    }
 }

@@ -4,5 +4,5 @@ mod change;
 mod prometheus_api;
 pub(super) mod read;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[change::ROUTES, prometheus_api::ROUTES, read::ROUTES];

@@ -7,11 +7,10 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::read::{RuleRows, visible};
-use crate::api::context::{Context, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::pairs_of;
-use crate::api::guard::ProjectScope;
-use crate::api::permissions::{Route, route};
+use crate::control::{Context, ProjectScope, blocking};
+use crate::http::extract::{ListScope, pairs_of};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::alert::{Alert, Rule};
 use crate::model::time::Millis;
 use crate::server::alerts::BUILTIN_INTERVAL;
@@ -97,13 +96,13 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
 )]
 pub(super) async fn prometheus_alerts(
     State(context): State<Context>,
-    scope: ProjectScope,
-) -> Result<Response, Problem> {
+    ListScope(scope): ListScope,
+) -> Result<Response, ProblemResponse> {
     let state = context.newest().await?.state;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         success("alerts", &visible(&state, &scope).into_values().map(alert).collect::<Vec<_>>())
     })
-    .await
+    .await?)
 }
 
 /// Groups of rules. Takes the filters `type`, `rule_name[]`, `rule_group[]`, `file[]` and
@@ -114,10 +113,10 @@ pub(super) async fn prometheus_alerts(
 )]
 pub(super) async fn prometheus_rules(
     State(context): State<Context>,
-    scope: ProjectScope,
+    ListScope(scope): ListScope,
     uri: Uri,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let filters = pairs_of(&uri)?;
     let state = context.newest().await?.state;
-    blocking(&context, move || success("groups", &groups(&state, &scope, &filters))).await
+    Ok(blocking(&context, move || success("groups", &groups(&state, &scope, &filters))).await?)
 }

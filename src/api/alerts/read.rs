@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use axum::extract::State;
 
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::ProjectScope;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
+use crate::control::{Context, ProjectScope, blocking};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::alert::{Alert, Rule, RuleFile, RuleGroup, SEVERITY, builtin_id};
 use crate::model::name::ProjectName;
 use crate::model::notification::Suppression;
@@ -154,12 +153,12 @@ fn is_named(query: &ListAlerts, rule: &str, file: &str) -> bool {
 pub(super) async fn list_alerts(
     State(context): State<Context>,
     Params(query): Params<ListAlerts>,
-    scope: ProjectScope,
-) -> Result<Indexed<Page<AlertRow>>, Problem> {
+    ListScope(scope): ListScope,
+) -> Result<Indexed<Page<AlertRow>>, ProblemResponse> {
     let request = page::parse_request::<String>(query.limit, query.cursor.as_deref())?;
     let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
     scope.check_exists(&view.state)?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let mut all = visible(&view.state, &scope);
         all.retain(|key, alert| {
             Some(key) > request.after.as_ref() && is_named(&query, alert.name(), &alert.file)
@@ -167,7 +166,7 @@ pub(super) async fn list_alerts(
         let rows = all.into_iter().map(|(key, alert)| (key, row(&view.state, alert, now)));
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
-    .await
+    .await?)
 }
 
 /// The built-in rules and those of files, with their health.
@@ -178,12 +177,12 @@ pub(super) async fn list_alerts(
 pub(super) async fn list_alert_rules(
     State(context): State<Context>,
     Params(query): Params<ListAlerts>,
-    scope: ProjectScope,
-) -> Result<Indexed<Page<AlertRuleRow>>, Problem> {
+    ListScope(scope): ListScope,
+) -> Result<Indexed<Page<AlertRuleRow>>, ProblemResponse> {
     let request = page::parse_request::<String>(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     scope.check_exists(&view.state)?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let (rules, mut rows) =
             (RuleRows::new(&view.state, &scope), Vec::<(String, AlertRuleRow)>::new());
         // A space sorts before the characters of names.
@@ -210,5 +209,5 @@ pub(super) async fn list_alert_rules(
         }
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
-    .await
+    .await?)
 }

@@ -4,9 +4,10 @@ use axum::Json;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::api::error::Problem;
-use crate::api::extract::{NoParams, Params, PathParam};
-use crate::api::permissions::{Route, route};
+use crate::control::Problem;
+use crate::http::extract::{NoParams, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::manual::{PAGES, Page, page};
 use crate::view::manual::{ListManual, ManualRow};
 
@@ -46,7 +47,7 @@ pub(crate) async fn list_manual(Params(query): Params<ListManual>) -> Json<Vec<M
 pub(crate) async fn read_manual(
     PathParam(name): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let found = page(&name).ok_or_else(|| Problem::not_found("manual page", &name))?;
     let kind = HeaderValue::from_static("text/markdown; charset=utf-8");
     Ok(([(header::CONTENT_TYPE, kind)], found.plain()).into_response())

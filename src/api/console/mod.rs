@@ -3,4 +3,4 @@
 pub(super) mod manual;
 pub(super) mod pages;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[manual::ROUTES, pages::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[manual::ROUTES, pages::ROUTES];

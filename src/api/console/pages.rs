@@ -5,9 +5,10 @@ use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::api::error::Problem;
-use crate::api::permissions::{Route, route};
 use crate::console_files::{ASSETS, INDEX, StaticFile, file};
+use crate::control::Problem;
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_home, Tls), route!(read_page, Tls)];
 
@@ -19,7 +20,7 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsa
 
 /// The console.
 #[utoipa::path(get, path = "/", tag = "console", responses((status = 200, body = String, content_type = "text/html")))]
-pub(crate) async fn read_home(headers: HeaderMap) -> Result<Response, Problem> {
+pub(crate) async fn read_home(headers: HeaderMap) -> Result<Response, ProblemResponse> {
     let page = file(INDEX).ok_or_else(|| Problem::internal("the console is missing (bug)"))?;
     Ok(file_response(page, &headers))
 }
@@ -33,11 +34,11 @@ pub(crate) async fn read_home(headers: HeaderMap) -> Result<Response, Problem> {
 pub(crate) async fn read_page(
     Path(path): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     match file(&path) {
         Some(found) => Ok(file_response(found, &headers)),
         // Of another release: its page has to be loaded again.
-        None if path.starts_with(ASSETS) => Err(Problem::not_found("file", path)),
+        None if path.starts_with(ASSETS) => Err(Problem::not_found("file", path).into()),
         None => read_home(headers).await,
     }
 }

@@ -1,7 +1,7 @@
 //! Converts events to the API's JSON type, and filters them.
 
 use super::job::change_name;
-use crate::api::guard::ProjectScope;
+use crate::control::ProjectScope;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;

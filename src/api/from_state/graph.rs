@@ -1,6 +1,6 @@
 //! Converts the dependencies of jobs to rows.
 
-use crate::api::guard::ProjectScope;
+use crate::control::ProjectScope;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::planner::dependencies::unmet_reason;

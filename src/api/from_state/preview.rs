@@ -3,24 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::source::condition;
-use crate::model::preview::{PreviewBranch, PreviewSpec};
+use crate::model::preview::PreviewBranch;
 use crate::model::source::SourceId;
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::sources::Source;
-use crate::view::preview::{PreviewRow, PreviewSettings};
+use crate::view::preview::PreviewRow;
 use crate::view::time::Time;
-
-pub(crate) fn settings(spec: &PreviewSpec) -> PreviewSettings {
-    PreviewSettings {
-        branches: spec.branches.clone(),
-        like: Some(spec.like.to_string()),
-        max: (!spec.max.is_empty()).then(|| spec.max.to_string()),
-        lifetime: Some(spec.lifetime.to_string()),
-        limit: Some(spec.limit),
-        domain: Some(spec.domain.clone()),
-    }
-}
 
 pub(super) fn rows(
     state: &State,

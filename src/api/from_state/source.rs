@@ -102,7 +102,7 @@ fn settings(spec: &SourceSpec) -> PutSource {
         soak: spec.after.as_ref().map(|_| spec.soak.to_string()),
         notify: spec.notify.as_ref().map(ToString::to_string),
         local: spec.local,
-        previews: spec.previews.as_ref().map(preview::settings),
+        previews: spec.previews.as_ref().map(Into::into),
     }
 }
 

@@ -9,12 +9,10 @@ use serde_json::{Value, json};
 
 use super::overview::overview;
 use super::runs::{one_run, runs};
-use crate::api::context::Context;
-use crate::api::error::Problem;
 use crate::api::from_state::{allocation, deployment, endpoint, job, node, project};
-use crate::api::guard::{Caller, ProjectScope};
 use crate::api::{measurements, servers, zk};
 use crate::consensus::View;
+use crate::control::{Caller, Context, Problem, ProjectScope};
 use crate::limits::MAP_REPLICAS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Desired};

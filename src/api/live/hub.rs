@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::contents::{ViewInputs, ViewKey, contents};
 use super::merge_patch::{difference, without_nulls};
-use crate::api::context::{Context, blocking};
+use crate::control::{Context, blocking};
 
 /// The shortest time between two changes of a view.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(250);
@@ -25,8 +25,8 @@ const DELAY_FACTOR: u32 = 20;
 type Sender = watch::Sender<Arc<ViewRevision>>;
 
 /// All views that have viewers.
-#[derive(Debug, Default)]
-pub(crate) struct LiveHub(Mutex<BTreeMap<ViewKey, Weak<Sender>>>);
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LiveHub(Arc<Mutex<BTreeMap<ViewKey, Weak<Sender>>>>);
 
 /// A revision of a view.
 #[derive(Debug, Default)]
@@ -78,7 +78,7 @@ impl LiveHub {
         let (revisions, viewer) = watch::channel(Arc::default());
         let revisions = Arc::new(revisions);
         views.insert(key.clone(), Arc::downgrade(&revisions));
-        tokio::spawn(run_view(context.clone(), key, revisions));
+        tokio::spawn(run_view(self.clone(), context.clone(), key, revisions));
         viewer
     }
 
@@ -94,7 +94,7 @@ impl LiveHub {
 }
 
 /// Recomputes a view on each change, until it has no viewers.
-async fn run_view(context: Context, key: ViewKey, revisions: Arc<Sender>) {
+async fn run_view(hub: LiveHub, context: Context, key: ViewKey, revisions: Arc<Sender>) {
     let mut event_views = context.consensus.event_views();
     let mut sources = ViewInputs::default();
     let mut measured = Instant::now();
@@ -127,7 +127,7 @@ async fn run_view(context: Context, key: ViewKey, revisions: Arc<Sender>) {
         };
         tokio::select! {
             () = context.stop.cancelled() => return,
-            () = revisions.closed() => if context.live.remove_if_unused(&key, &revisions) { return },
+            () = revisions.closed() => if hub.remove_if_unused(&key, &revisions) { return },
             () = next => {}
         }
     }

@@ -12,4 +12,4 @@ mod runs;
 
 pub(super) use self::hub::LiveHub;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[route::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[route::ROUTES];

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::contents::{ViewInputs, ViewKey, rounded};
 use super::runs::gates;
-use crate::api::context::Context;
 use crate::api::from_state::{deployment, incident, job, node};
 use crate::api::zk;
+use crate::control::Context;
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::name::ProjectName;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket};
 use axum::response::Response;
@@ -13,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::contents::ViewKey;
 use super::hub::ViewRevision;
-use crate::api::context::{Context, StreamSlot};
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::{Caller, ProjectScope};
-use crate::api::permissions::{Route, route};
 use crate::api::socket::{Upgrade, bounded, require_upgrade};
+use crate::control::{Caller, Context, StreamSlot};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
+use crate::router::RestParts;
 use crate::view::live::{LiveMessage, LiveQuery};
 
 pub(crate) const ROUTES: &[Route] = &[route!(live, Read, Job, List)];
@@ -36,15 +37,16 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 )]
 pub(crate) async fn live(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(rest): Extension<Arc<RestParts>>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<LiveQuery>,
-    listed: ProjectScope,
+    ListScope(listed): ListScope,
     upgrade: Upgrade,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let key = ViewKey::new(&caller, &query, listed)?;
     let upgrade = require_upgrade(upgrade)?;
     let slot = context.stream_slot(&caller)?;
-    let revisions = context.live.subscribe(&context, key);
+    let revisions = rest.live.subscribe(&context, key);
     let stop = context.stop.clone();
     Ok(bounded(upgrade).on_upgrade(move |socket| serve(socket, revisions, stop, slot)))
 }

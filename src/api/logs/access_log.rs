@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
@@ -13,14 +14,13 @@ use futures::future::join_all;
 use tokio::sync::mpsc;
 
 use super::routes::{LogOptions, encode, ndjson_response};
-use crate::api::context::{Context, project};
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::access_log::{AccessLogLine, ReadAccessLog};
 use crate::api::view::logs::AllocationLogs;
 use crate::api::view::time::Time;
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::{AccessLogCursor, AccessLogQuery, LogField, LogsRequest};
@@ -41,10 +41,10 @@ const PAGES_BYTES: usize = 512 << 10;
 )]
 pub(crate) async fn job_access_log(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadAccessLog>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let after = offsets(query.after.as_deref().unwrap_or_default())?;
     let ReadAccessLog {

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use super::merge::{LogOrigin, ReplicaLogSource};
 use super::selector::LogSelector;
-use crate::api::context::Context;
-use crate::api::error::Problem;
 use crate::api::events::kept_events;
 use crate::api::measurements::reader::report;
+use crate::control::{Context, Problem};
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::SessionRequest;

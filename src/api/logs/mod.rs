@@ -13,5 +13,5 @@ mod search;
 mod window;
 pub(super) mod routes;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[routes::ROUTES, search::ROUTES, access_log::ROUTES];

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
@@ -19,15 +20,14 @@ use super::fallback::{FallbackFilter as Kept, LogFallback, LogsUnavailable, desc
 use super::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
 use super::scope::{LogScope, readable_since};
 use super::selector::LogSelector;
-use crate::api::context::{Context, StreamSlot, project};
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::abort_unless_complete;
 use crate::api::view::allocation::LogLine;
 use crate::api::view::logs::{AllocationLogs, COMPARISONS_HEADER, JobLogs};
 use crate::api::view::time::Time;
+use crate::control::{Caller, Context, Problem, StreamSlot, project};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{
     API_LOG_SOURCES_MAX, ENDED_ALLOCATION_KEPT_MS, LOG_CONTEXT_LINES_MAX, LOG_TAIL_LINES_MAX,
 };
@@ -268,10 +268,10 @@ pub(super) fn task_names(spec: &JobSpec) -> Vec<&str> {
 )]
 pub(crate) async fn allocation_logs(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<AllocationLogs>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let options = LogOptions::parse(&context, query).await?;
     let slot = context.stream_slot(&caller)?;
     let view = context.newest().await?;
@@ -284,8 +284,8 @@ pub(crate) async fn allocation_logs(
             ));
         }
         return Err(match describe_deleted(&view.state, id) {
-            Some(why) => Problem::new(StatusCode::NOT_FOUND, "not_found", why),
-            None => Problem::not_found("allocation", id),
+            Some(why) => Problem::new(StatusCode::NOT_FOUND, "not_found", why).into(),
+            None => Problem::not_found("allocation", id).into(),
         });
     };
     if let Some(spec) = view.state.spec_of(alloc) {
@@ -307,8 +307,8 @@ pub(crate) async fn job_logs(
     State(context): State<Context>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<JobLogs>,
-    caller: Caller,
-) -> Result<Response, Problem> {
+    Extension(caller): Extension<Caller>,
+) -> Result<Response, ProblemResponse> {
     let JobLogs {
         follow,
         tail,
@@ -374,7 +374,7 @@ pub(crate) async fn job_logs(
     }
     let Some(job) = job else {
         if past.is_empty() {
-            return Err(Problem::not_found("job", &id));
+            return Err(Problem::not_found("job", &id).into());
         }
         return Ok(stream(LogFeed::new(context, options, LogMerger::new(past), None), slot));
     };
@@ -390,7 +390,8 @@ pub(crate) async fn job_logs(
             "job {id} has the output of {} allocations, but at most {API_LOG_SOURCES_MAX} can be \
              read at once; name one with ?index=",
             allocs.len()
-        )));
+        ))
+        .into());
     }
     let requests = allocs.iter().map(|alloc| options.request(alloc, Vec::new()));
     let opened = join_all(requests.map(|request| context.agents.open_session(request))).await;

@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use super::expired::{self, ExpiredAllocation};
 use super::routes::task_names;
-use crate::api::context::{Context, only_project};
-use crate::api::error::Problem;
-use crate::api::guard::Caller;
 use crate::api::view::logs::SearchLogs;
+use crate::control::{Caller, Context, Problem, only_project};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::Allocation;
 use crate::model::name::{AllocId, JobId, ProjectName};

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{FromRequestParts, State};
 use axum::http::Uri;
@@ -22,13 +23,12 @@ use super::merge::{LogMerger, ReplicaLogSource};
 use super::routes::{FollowTarget, FollowedJobs, LogFeed, LogOptions, encode, ndjson_response};
 use super::scope::LogScope;
 use super::window::{LineLimit, LogWindow};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{Params, pairs};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::allocation::LogLine;
 use crate::api::view::logs::{AllocationLogs, SearchLogs};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{Params, pairs};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{
     API_LOG_SOURCES_MAX, LOG_PAGE_LINES_MAX, LOG_SEARCH_ALLOCATIONS_MAX, LOG_TAIL_LINES_MAX,
 };
@@ -51,8 +51,8 @@ const LINES_PER_CHUNK: usize = 512;
 pub(crate) struct LogSearchParams(SearchLogs);
 
 impl<S: Send + Sync> FromRequestParts<S> for LogSearchParams {
-    type Rejection = Problem;
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+    type Rejection = ProblemResponse;
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
         let job: Vec<String> =
             pairs(parts)?.into_iter().filter(|(key, _)| key == "job").map(|(_, job)| job).collect();
         let query = parts.uri.query().unwrap_or_default();
@@ -94,9 +94,9 @@ fn error_line(error: String) -> LogLine {
 )]
 pub(crate) async fn search_logs(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     LogSearchParams(query): LogSearchParams,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let scope = Arc::new(LogScope::new(caller.clone(), &query)?);
     let limit = line_limit(&query)?;
     let SearchLogs {
@@ -113,7 +113,7 @@ pub(crate) async fn search_logs(
     } = query;
     let nanos = (nanoseconds(since.as_deref()).unwrap_or(0), nanoseconds(until.as_deref()));
     if nanos.1.is_some_and(|until| until < nanos.0) {
-        return Err(Problem::bad_request("since is later than until; swap them"));
+        return Err(Problem::bad_request("since is later than until; swap them").into());
     }
     let raw = AllocationLogs {
         follow,

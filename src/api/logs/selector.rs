@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 
-use crate::api::error::Problem;
 use crate::api::from_state::allocation::{newest, runs_version};
+use crate::control::Problem;
 use crate::limits::ENDED_ALLOCATIONS_KEPT_PER_REPLICA;
 use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;

@@ -8,7 +8,7 @@ use orch_marathon::api::{AppDocument, id, is_app};
 
 use super::plans;
 use super::reply::{MarathonError, title};
-use crate::api::guard::Caller;
+use crate::control::Caller;
 use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::Allocation;
 use crate::model::deployment::DeploymentStatus;

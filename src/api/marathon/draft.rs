@@ -19,7 +19,7 @@ use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry, instances_of, job_permission};
 use super::reply::MarathonError;
 use super::{plans, tasks};
-use crate::api::admission::{check_identity, check_jobs, check_rollback};
+use crate::control::admission::{check_identity, check_jobs, check_rollback};
 use crate::limits::{MARATHON_EDITS_MAX, REPLICAS_MAX, SERVICE_PORTS};
 use crate::model::access::Verb;
 use crate::model::expose::RouteKey;

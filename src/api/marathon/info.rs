@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::call::MarathonCall;
 use super::deployments;
 use super::reply::{MarathonError, MarathonResult, json};
-use crate::api::error::Problem;
+use crate::control::Problem;
 use crate::limits::SERVICE_PORTS;
 use crate::model::access::{self, Permission, Verb};
 use crate::model::marathon::{DefinitionKind, uuid};

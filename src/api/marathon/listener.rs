@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use axum::Extension;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::HeaderName;
@@ -15,11 +16,12 @@ use tower_http::catch_panic::CatchPanicLayer;
 
 use super::reply::MarathonError;
 use super::route;
-use crate::api::audit;
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::guard::{self, Caller, Origins, https_required};
-use crate::api::serve::{ApiConnectionInfo, IdlePolicy, listen};
+use crate::control::caller::https_required;
+use crate::control::{Caller, Context, Problem};
+use crate::http::audit::{self, Recording, RecordingRule};
+use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
+use crate::http::origin::Origins;
+use crate::http::{credentials, request_metrics};
 use crate::limits::MARATHON_ID_BYTES_MAX;
 use crate::model::marathon::{AnonymousRequest, Config};
 use crate::model::time::{Millis, Timestamp};
@@ -75,19 +77,20 @@ pub fn serve_marathon(
             recorded_at: Mutex::default(),
         });
         let _announcing = AbortOnDropHandle::new(tokio::spawn(announce(shared.clone())));
+        let rule: RecordingRule = Arc::new(Recording::writes);
         let router = Router::new()
             .route("/v2/{*path}", any(route::dispatch))
             .fallback(route::dispatch)
-            .layer(CatchPanicLayer::custom(guard::after_panic))
+            .layer(CatchPanicLayer::custom(request_metrics::after_panic))
             .layer(from_fn_with_state(shared.clone(), admit))
-            .layer(from_fn_with_state(context.clone(), audit::record))
+            .layer(from_fn_with_state((context.clone(), rule), audit::record))
             .layer(from_fn_with_state(
                 (context.clone(), config.anonymous),
-                guard::identify_marathon_client,
+                credentials::identify_marathon_client,
             ))
-            .layer(from_fn_with_state(context.clone(), guard::measure))
+            .layer(from_fn_with_state(context.clone(), request_metrics::measure))
             .with_state(shared);
-        let router = crate::traces::with_spans(router, &context);
+        let router = crate::http::traces::with_spans(router, &context);
         listen(listener, context, router, IdlePolicy::Close).await;
     })
 }
@@ -112,7 +115,7 @@ async fn announce(shared: Arc<MarathonListener>) {
 
 async fn admit(
     State(shared): State<Arc<MarathonListener>>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     request: Request,
     next: Next,
 ) -> Response {

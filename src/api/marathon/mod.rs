@@ -26,4 +26,4 @@ mod tree;
 pub(super) use self::catalog::app_ids;
 pub use self::listener::serve_marathon;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[status::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[status::ROUTES];

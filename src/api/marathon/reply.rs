@@ -6,8 +6,8 @@ use orch_marathon::api::InvalidDefinition;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::api::audit::FailureReason;
-use crate::api::error::Problem;
+use crate::control::Problem;
+use crate::http::reply::FailureReason;
 use crate::limits::MARATHON_UNMET_MAX;
 use crate::model::marathon::DefinitionKind;
 use crate::model::time::Timestamp;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -13,7 +14,7 @@ use super::call::MarathonCall;
 use super::listener::MarathonListener;
 use super::reply::{MarathonError, MarathonResult, json};
 use super::{apps, deployments, events, groups, info, pods, queue, tasks};
-use crate::api::guard::Caller;
+use crate::control::Caller;
 
 /// Whether a path was one of Marathon's web pages.
 pub(super) fn is_console(path: &str) -> bool {
@@ -22,7 +23,7 @@ pub(super) fn is_console(path: &str) -> bool {
 
 pub(super) async fn dispatch(
     State(listener): State<Arc<MarathonListener>>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     request: Request,
 ) -> MarathonResult {
     let method = request.method().clone();

@@ -4,17 +4,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use orch_marathon::api::{AppDocument, TranslationContext, id};
 
 use super::catalog::{AppCatalog, job_permission};
-use crate::api::context::{Context, project};
-use crate::api::error::Problem;
-use crate::api::extract::{NoIdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{NoIdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::access::{self, Permission, Verb};
 use crate::model::marathon::{Declaration, DefinitionKind};
@@ -41,9 +40,9 @@ const ANONYMOUS_NOTICE_PERIOD: Millis = Millis::from_secs(24 * 60 * 60);
 )]
 pub(crate) async fn read_marathon(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<MarathonStatus>, Problem> {
+) -> Result<Json<MarathonStatus>, ProblemResponse> {
     let state = context.view(ConsistencyChoice::Stale).await?.state;
     let now = context.consensus.state_time();
     let may_see_callers = caller.may(Permission::new(Verb::Read, access::Kind::Server), None);
@@ -79,12 +78,12 @@ pub(crate) async fn read_marathon(
 )]
 pub(crate) async fn declare_job(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     NoIdempotencyKey: NoIdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<DeclareRequest>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let (view, now) = (context.newest().await?, context.consensus.state_time());
     let reader = caller.clone();

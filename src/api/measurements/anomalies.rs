@@ -3,18 +3,14 @@
 use std::cmp::Reverse;
 
 use axum::extract::State;
-use serde_json::Value;
 
-use crate::api::audit::details::AuditDetails;
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::ProjectScope;
-use crate::api::permissions::{Route, route};
+use crate::control::{Context, Problem, blocking};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::anomaly::Anomaly;
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Timestamp;
-use crate::state::anomalies::AnomalyChange;
 use crate::view::anomaly::{AnomalyList, AnomalyQuery, row};
 use crate::view::time::Time;
 
@@ -28,8 +24,8 @@ pub(crate) const ROUTES: &[Route] = &[route!(list_anomalies, Read, Job, List)];
 pub(crate) async fn list_anomalies(
     State(context): State<Context>,
     Params(query): Params<AnomalyQuery>,
-    listed: ProjectScope,
-) -> Result<Indexed<AnomalyList>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<AnomalyList>, ProblemResponse> {
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
     let projects = listed.of_job(job.as_ref())?;
@@ -39,7 +35,7 @@ pub(crate) async fn list_anomalies(
         let id = JobId { project: projects.single()?, name: name.clone() };
         view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
     }
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let wanted = view.state.anomalies().all().filter(|one| {
             projects.includes(&one.job.project)
                 && job.as_ref().is_none_or(|job| one.job.name == *job)
@@ -49,7 +45,7 @@ pub(crate) async fn list_anomalies(
         items.sort_by_key(|one| Reverse(one.started_at.0));
         Indexed(view.applied_index, AnomalyList { items })
     })
-    .await
+    .await?)
 }
 
 /// `since` and `until`. They may be in the future, as a browser's clock may be ahead.
@@ -70,13 +66,6 @@ fn period(query: &AnomalyQuery, now: Timestamp) -> Result<(Timestamp, Timestamp)
 
 fn overlaps(anomaly: &Anomaly, (since, until): (Timestamp, Timestamp)) -> bool {
     anomaly.started_at <= until && anomaly.ended_at.is_none_or(|end| end >= since)
-}
-
-impl AuditDetails for AnomalyChange {
-    /// No request proposes it.
-    fn audit_details(&self) -> Value {
-        Value::Null
-    }
 }
 
 #[cfg(test)]

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::reader::{MetricsQueryError, MetricsReader};
-use crate::api::error::Problem;
-use crate::api::guard::ProjectScope;
 use crate::api::view::map::MapConnection;
+use crate::control::{Problem, ProjectScope};
 use crate::series::Labels;
 use crate::series::names::{
     CLOSED, CONNECTION_SOURCE, CONNECTIONS, INSTANCE, JOB, PROJECT, PROXY_CALLERS,

@@ -2,20 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::connections::connections;
 use super::reader::{MetricsReader, millis, report};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::{Caller, ProjectScope};
-use crate::api::permissions::{Route, route};
 use crate::api::view::map::{MapConnection, MapNode, MapReplica, MapReply};
 use crate::api::view::query::ReadMap;
 use crate::api::view::time::Time;
+use crate::control::{Caller, Context, Problem, ProjectScope};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Timestamp;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NODE, PROJECT, REPLICA};
@@ -31,17 +30,17 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_map, Read, Job, List)];
 )]
 pub(crate) async fn read_map(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ReadMap>,
-    listed: ProjectScope,
-) -> Result<Response, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Response, ProblemResponse> {
     let now = context.clock.now();
     let moment = parse_past_time(query.at.as_deref(), now, "at")?.unwrap_or(now);
     let sees_nodes = caller.may(Permission::new(Verb::Read, Kind::Node), None);
-    report(&context, "the map", |reader| async move {
+    Ok(report(&context, "the map", |reader| async move {
         Ok(Json(map(reader, listed, millis(moment), sees_nodes).await?).into_response())
     })
-    .await
+    .await?)
 }
 
 async fn map(

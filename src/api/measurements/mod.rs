@@ -10,5 +10,5 @@ pub(super) mod prometheus;
 pub(super) mod services;
 pub(super) mod usage;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[anomalies::ROUTES, map::ROUTES, prometheus::ROUTES, services::ROUTES];

@@ -13,14 +13,13 @@ use serde_json::{Value, json};
 use super::encode::EncodedResponse;
 use super::metadata::by_metric;
 use super::reader::{MetricsQueryError, MetricsReader, history, millis, run_in_queue};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{WholeBody, pairs_of};
-use crate::api::guard::{Caller, ProjectScope};
-use crate::api::permissions::{Route, route};
 use crate::api::view::query::{PromQuery, PromRange, PromSeries};
 use crate::api::view::time::Time;
-use crate::api::work_queues::{READ_TIMEOUT, panicked};
+use crate::control::work_queues::{READ_TIMEOUT, panicked};
+use crate::control::{Caller, Context, ProjectScope};
+use crate::http::extract::{WholeBody, pairs_of};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::API_SMALL_BODY_BYTES;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Millis;
@@ -47,8 +46,8 @@ const HOUR_MS: i64 = 60 * 60 * 1000;
 pub(crate) struct PromParams(Vec<(String, String)>, ProjectScope);
 
 impl FromRequest<Context> for PromParams {
-    type Rejection = Problem;
-    async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
+    type Rejection = ProblemResponse;
+    async fn from_request(request: Request, context: &Context) -> Result<Self, ProblemResponse> {
         let mut pairs = pairs_of(request.uri())?;
         let read = Permission::new(Verb::Read, Kind::Metrics);
         let projects = match request.extensions().get::<Caller>() {

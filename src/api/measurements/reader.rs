@@ -5,23 +5,12 @@
 
 use std::time::Duration;
 
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::work_queues::{READ_TIMEOUT, panicked, timed_out};
+use crate::control::work_queues::{READ_TIMEOUT, panicked, timed_out};
+use crate::control::{Context, Problem};
 use crate::env::work::WorkQueue;
 use crate::model::time::Timestamp;
 use crate::server::MetricsStore;
 pub(crate) use crate::server::{MetricsQueryError, MetricsReader};
-
-impl From<MetricsQueryError> for Problem {
-    fn from(error: MetricsQueryError) -> Self {
-        if error.is_busy() {
-            Self::unavailable("throttled", error.to_string())
-        } else {
-            Self::invalid(error.to_string())
-        }
-    }
-}
 
 /// A timestamp in milliseconds, as series store it.
 pub(crate) fn millis(at: Timestamp) -> i64 {

@@ -7,13 +7,12 @@ use axum::extract::State;
 
 use super::map::parse_past_time;
 use super::reader::{MetricsReader, millis, report};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::ProjectScope;
-use crate::api::permissions::{Route, route};
 use crate::api::view::query::ReadServices;
 use crate::api::view::usage::{ServiceUse, ServicesReply};
+use crate::control::{Context, Problem, ProjectScope};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::time::Timestamp;
 use crate::series::names::{
@@ -32,14 +31,14 @@ pub(crate) const ROUTES: &[Route] = &[route!(read_services, Read, Job, List)];
 pub(crate) async fn read_services(
     State(context): State<Context>,
     Params(query): Params<ReadServices>,
-    listed: ProjectScope,
-) -> Result<Json<ServicesReply>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Json<ServicesReply>, ProblemResponse> {
     let now = context.clock.now();
     let moment = parse_past_time(query.at.as_deref(), now, "at")?;
     let when = millis(moment.unwrap_or(now));
-    report(&context, "the list of services", |reader| services(reader, listed, when, moment))
+    Ok(report(&context, "the list of services", |reader| services(reader, listed, when, moment))
         .await
-        .map(Json)
+        .map(Json)?)
 }
 
 async fn services(

@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use super::map::{ENDED, has_ended, latest, parse_past_time};
 use super::reader::{self, MetricsQueryError, millis, report};
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::guard::ProjectScope;
 use crate::api::view::Resources;
 use crate::api::view::node::NodeUsage;
 use crate::api::view::query::UsageQuery;
 use crate::api::view::usage::{AllocationUse, NodeUse, UsageHistory, UsageReply};
+use crate::control::{Context, Problem, ProjectScope};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::name::JobName;
 use crate::model::time::Timestamp;

@@ -7,8 +7,8 @@ use orch_marathon::api::id;
 use orch_marathon::api::task::MarathonTaskView;
 use orch_mesos::status::TaskStatus;
 
-use crate::api::guard::Caller;
 use crate::api::marathon::app_ids;
+use crate::control::Caller;
 use crate::limits::FRAMEWORK_ENDED_TASKS_KEPT;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::Allocation;

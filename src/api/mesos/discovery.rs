@@ -6,10 +6,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
-use crate::api::audit::details::AuditDetails;
-use crate::api::error::Problem;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
+use crate::control::Problem;
 use crate::model::marathon::uuid;
 use crate::model::mesos::MesosConfig;
 use crate::state::format::THIRD;
@@ -138,14 +137,5 @@ impl Controller for MesosDiscovery {
                 }
             }
         })
-    }
-}
-
-impl AuditDetails for MesosMasterChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            // No request proposes them.
-            Self::SetAddress(..) | Self::SetZnode(_) => Value::Null,
-        }
     }
 }

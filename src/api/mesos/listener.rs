@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
@@ -21,12 +22,14 @@ use tower_http::catch_panic::CatchPanicLayer;
 use super::discovery::{self, MasterAddress};
 use super::scheduler::Scheduler;
 use super::{SCHEDULER_PATH, reads};
-use crate::api::audit;
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::guard::{self, Caller, Origins, https_required};
-use crate::api::revocation::TrackedConnection;
-use crate::api::serve::{ApiConnectionInfo, IdlePolicy, listen};
+use crate::control::caller::https_required;
+use crate::control::revocation::TrackedConnection;
+use crate::control::{Caller, Context, Problem};
+use crate::http::audit::{self, Recording, RecordingRule};
+use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
+use crate::http::origin::Origins;
+use crate::http::reply::ProblemResponse;
+use crate::http::{credentials, request_metrics};
 use crate::model::mesos::MesosConfig;
 use crate::model::time::Timestamp;
 use crate::net::Listener;
@@ -69,15 +72,22 @@ pub fn serve_mesos(
                     .route(&format!("{prefix}/{name}"), handler);
             }
         }
+        let rule: RecordingRule = Arc::new(|method, route| {
+            if route.ends_with(SCHEDULER_PATH) {
+                Recording::Changes
+            } else {
+                Recording::writes(method, route)
+            }
+        });
         let router = router
             .fallback(unknown_route)
-            .layer(CatchPanicLayer::custom(guard::after_panic))
+            .layer(CatchPanicLayer::custom(request_metrics::after_panic))
             .layer(from_fn_with_state(shared.clone(), admit))
-            .layer(from_fn_with_state(context.clone(), audit::record))
+            .layer(from_fn_with_state((context.clone(), rule), audit::record))
             .layer(from_fn_with_state(shared.clone(), identify))
-            .layer(from_fn_with_state(context.clone(), guard::measure))
+            .layer(from_fn_with_state(context.clone(), request_metrics::measure))
             .with_state(shared);
-        let router = crate::traces::with_spans(router, &context);
+        let router = crate::http::traces::with_spans(router, &context);
         listen(listener, context, router, IdlePolicy::KeepOwned).await;
     })
 }
@@ -100,12 +110,12 @@ async fn identify(
         return next.run(request).await;
     }
     let state = State((shared.context.clone(), shared.config.anonymous));
-    guard::identify_marathon_client(state, request, next).await
+    credentials::identify_marathon_client(state, request, next).await
 }
 
 async fn admit(
     State(shared): State<Arc<MesosListener>>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -120,7 +130,7 @@ async fn admit(
 
 async fn call(
     State(shared): State<Arc<MesosListener>>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {
     let consensus = &shared.context.consensus;
@@ -151,7 +161,7 @@ fn redirect_to(leader: &MasterAddress, path: &str, request: &Request) -> Respons
     Redirect::temporary(&format!("{scheme}://{}{path}", leader.0)).into_response()
 }
 
-async fn unknown_route(caller: Caller) -> Response {
+async fn unknown_route(Extension(caller): Extension<Caller>) -> Response {
     let detail = "route not found; for the supported part of Mesos' API: orch help mesos";
     let unknown = || Problem::new(StatusCode::NOT_FOUND, "not_found", detail);
     error_response(require_token(&caller).err().unwrap_or_else(unknown))
@@ -184,7 +194,13 @@ impl MesosListener {
         secret: String,
     ) -> Caller {
         // Whether this port requires TLS has been checked.
-        let caller = guard::identify_secret(&self.context, sender.from, true, Some(secret)).await;
+        let caller = crate::control::identity::identify_secret(
+            &self.context,
+            sender.from,
+            true,
+            Some(secret),
+        )
+        .await;
         if let Ok(Some(token)) = caller.token() {
             connection.record_token(token, &caller);
         }
@@ -204,7 +220,7 @@ impl MesosListener {
 pub(super) fn require_token(caller: &Caller) -> Result<(), Problem> {
     caller.limited.clone().map_or(Ok(()), Err)?;
     match caller.token() {
-        Err(_) if caller.is_anonymous() => Err(guard::unauthenticated(
+        Err(_) if caller.is_anonymous() => Err(crate::control::caller::unauthenticated(
             "API token missing; send one as the framework's secret or the password of basic \
              authentication, or start the servers with --mesos-anonymous ROLE",
         )),
@@ -228,7 +244,7 @@ pub(super) fn audit_denial(caller: &Caller, problem: &Problem) {
 /// An error as plain text, like Mesos'.
 pub(super) fn error_response(problem: Problem) -> Response {
     let text = problem.detail.clone();
-    let (mut parts, _) = problem.into_response().into_parts();
+    let (mut parts, _) = ProblemResponse(problem).into_response().into_parts();
     parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     if let Some(scheme) = parts.headers.get_mut(WWW_AUTHENTICATE) {
         *scheme = HeaderValue::from_static("Basic realm=\"orch\"");

@@ -16,4 +16,4 @@ pub use self::discovery::MesosDiscovery;
 pub use self::listener::serve_mesos;
 
 /// The path of the scheduler API, also below `/master`.
-pub(super) const SCHEDULER_PATH: &str = "/api/v1/scheduler";
+const SCHEDULER_PATH: &str = "/api/v1/scheduler";

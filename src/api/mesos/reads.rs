@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
+use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -16,10 +16,8 @@ use super::catalog::FrameworkCatalog;
 use super::listener::{MesosListener, error_response, require_token};
 use super::metrics;
 use super::render::{seconds, write_object};
-use crate::api::audit::details::with;
-use crate::api::context::blocking;
-use crate::api::error::Problem;
-use crate::api::guard::Caller;
+use crate::control::audit::details::with;
+use crate::control::{Caller, Problem, blocking};
 use crate::model::access::{Kind, Permission, Verb};
 
 /// Mesos' default for `/tasks?limit=`.
@@ -50,11 +48,16 @@ struct ReadParameters {
 /// The endpoints by name.
 pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<MesosListener>>); 8] {
     let of_state = |endpoint: StateEndpoint| {
-        get(move |State(shared): State<Arc<MesosListener>>, caller: Caller, uri: Uri| async move {
-            read(shared, caller, uri, endpoint).await.unwrap_or_else(error_response)
-        })
+        get(
+            move |State(shared): State<Arc<MesosListener>>,
+                  Extension(caller): Extension<Caller>,
+                  uri: Uri| async move {
+                read(shared, caller, uri, endpoint).await.unwrap_or_else(error_response)
+            },
+        )
     };
-    let snapshot = |State(shared): State<Arc<MesosListener>>, caller: Caller| async move {
+    let snapshot = |State(shared): State<Arc<MesosListener>>,
+                    Extension(caller): Extension<Caller>| async move {
         read_metrics(shared, caller).await.unwrap_or_else(error_response)
     };
     [

@@ -7,7 +7,7 @@ use orch_marathon::api::task::MarathonTaskView;
 use serde_json::{Value, json};
 
 use super::catalog::{FrameworkCatalog, FrameworkEntry};
-use crate::api::audit::details::with;
+use crate::control::audit::details::with;
 use crate::model::allocation::Allocation;
 use crate::model::framework::{FrameworkInfo, LABEL_TASK_NAME, Offer};
 use crate::model::node::{Node, NodeState};

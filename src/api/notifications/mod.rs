@@ -4,4 +4,4 @@ mod receivers;
 pub(crate) mod request;
 mod silences;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[receivers::ROUTES, silences::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[receivers::ROUTES, silences::ROUTES];

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::request::{check_label_names, check_matchers, duration, owner};
-use crate::api::admission::check_exists;
-use crate::context::{Context, Indexed};
-use crate::error::Problem;
-use crate::extract::{IdempotencyKey, JsonBody, NoIdempotencyKey, Params, PathParam};
-use crate::guard::{Caller, ProjectScope};
+use crate::control::admission::check_exists;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{
+    IdempotencyKey, JsonBody, ListScope, NoIdempotencyKey, Params, PathParam,
+};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::RECEIVER_DESTINATION_BYTES_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::certificate::RawBytes;
@@ -19,7 +21,6 @@ use crate::model::name::ReceiverName;
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::privileges::Privilege;
 use crate::model::time::Millis;
-use crate::permissions::{Route, route};
 use crate::server::notifications::{check_destination, open_destination, send_test};
 use crate::server::secrets::vault::VaultError;
 use crate::state::State as ClusterState;
@@ -77,8 +78,8 @@ fn find<'s>(state: &'s ClusterState, id: &ReceiverId) -> Result<&'s Arc<Receiver
 pub(super) async fn list_receivers(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<ReceiverRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<ReceiverRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let all = view.state.notifications().queues();
     let shown = all.filter(|queue| listed.includes_owner(queue.receiver.id.project.as_ref()));
@@ -158,12 +159,12 @@ async fn seal(
 )]
 pub(super) async fn put_receiver(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ReceiverName>,
     Params(query): Params<NotificationOwner>,
     IdempotencyKey(_key): IdempotencyKey,
     JsonBody(put): JsonBody<PutReceiver>,
-) -> Result<Json<ReceiverRow>, Problem> {
+) -> Result<Json<ReceiverRow>, ProblemResponse> {
     let id = ReceiverId { project: owner(&caller, &query)?, name };
     caller.needs(Permission::new(Verb::Read, Kind::Alert), id.project.as_ref())?;
     let mut receiver = parse(id.clone(), &put)?;
@@ -193,11 +194,11 @@ pub(super) async fn put_receiver(
 )]
 pub(super) async fn remove_receiver(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ReceiverName>,
     Params(query): Params<NotificationOwner>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let id = ReceiverId { project: owner(&caller, &query)?, name };
     context.propose(&caller, key, NotificationChange::RemoveReceiver(id).into()).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -211,11 +212,11 @@ pub(super) async fn remove_receiver(
 )]
 pub(super) async fn test_receiver(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ReceiverName>,
     Params(query): Params<NotificationOwner>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<Json<ReceiverRow>, Problem> {
+) -> Result<Json<ReceiverRow>, ProblemResponse> {
     let id = ReceiverId { project: owner(&caller, &query)?, name };
     let state = context.newest().await?.state;
     let mut queue = ReceiverQueue::clone(find(&state, &id)?);

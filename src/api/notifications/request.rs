@@ -1,11 +1,6 @@
 //! What requests for receivers and silences share: their owner, checks and audit details.
 
-use serde_json::{Value, json};
-
-use crate::audit::details::AuditDetails;
-use crate::context::only_project;
-use crate::error::Problem;
-use crate::guard::Caller;
+use crate::control::{Caller, Problem, only_project};
 use crate::limits::{
     NOTIFICATION_DURATION_MS_MAX, NOTIFICATION_LABELS_MAX, NOTIFICATION_TEXT_BYTES_MAX,
 };
@@ -13,7 +8,6 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::alert::LabelSet;
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
-use crate::state::notifications::NotificationChange;
 use crate::view::notification::NotificationOwner;
 
 pub(super) const WRITE: Permission = Permission::new(Verb::Write, Kind::Alert);
@@ -66,24 +60,4 @@ pub(super) fn check_label_names(field: &str, names: &[String]) -> Result<(), Pro
 pub(super) fn check_matchers(matchers: &LabelSet) -> Result<(), Problem> {
     check_label_names("matchers", &matchers.keys().cloned().collect::<Vec<_>>())?;
     matchers.values().try_for_each(|value| check_text("matchers", value))
-}
-
-impl AuditDetails for NotificationChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::PutReceiver(receiver) => json!({
-                "project": receiver.id.project, "receiver": receiver.id.name,
-                "type": receiver.kind.as_str(), "matchers": receiver.matchers,
-            }),
-            Self::RemoveReceiver(id) | Self::Record(id, ..) => {
-                json!({ "project": id.project, "receiver": id.name })
-            }
-            Self::PutSilence(silence, duration) => json!({
-                "project": silence.project, "alert": silence.alert,
-                "duration": duration.to_string(), "matchers": silence.matchers,
-            }),
-            Self::EndSilence(id) => json!({ "silence": id }),
-            Self::Reseal(..) => Value::Null,
-        }
-    }
 }

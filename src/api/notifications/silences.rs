@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::request::{WRITE, check_matchers, check_text, duration, owner};
-use crate::api::admission::check_exists;
-use crate::context::{Context, Indexed, blocking};
-use crate::error::Problem;
-use crate::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
-use crate::guard::{Caller, ProjectScope};
+use crate::control::admission::check_exists;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::notification::Silence;
 use crate::model::time::Millis;
-use crate::permissions::{Route, route};
 use crate::state::State as ClusterState;
 use crate::state::notifications::NotificationChange;
 use crate::view::Page;
@@ -48,8 +47,8 @@ fn row(state: &ClusterState, silence: &Silence) -> SilenceRow {
 pub(super) async fn list_silences(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<SilenceRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<SilenceRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let (state, now) = (view.state, context.consensus.state_time());
     let rows = move || {
@@ -69,14 +68,14 @@ pub(super) async fn list_silences(
 )]
 pub(super) async fn put_silence(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<NotificationOwner>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(put): JsonBody<PutSilence>,
-) -> Result<Json<SilenceRow>, Problem> {
+) -> Result<Json<SilenceRow>, ProblemResponse> {
     let project = owner(&caller, &query)?;
     if put.alert.is_empty() {
-        return Err(Problem::invalid("alert is empty; name one, for example CrashLoop"));
+        return Err(Problem::invalid("alert is empty; name one, for example CrashLoop").into());
     }
     check_text("alert", &put.alert)?;
     check_text("comment", &put.comment)?;
@@ -105,18 +104,18 @@ pub(super) async fn put_silence(
 )]
 pub(super) async fn end_silence(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<u64>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let state = context.newest().await?.state;
     let table = state.notifications();
     match table.silences().iter().find(|one| one.id == id) {
         Some(silence) if caller.may(WRITE, silence.project.as_ref()) => {}
         // IDs are not reused, and a retry gets its stored reply.
         None if id <= table.last_silence() => {}
-        _ => return Err(Problem::not_found("silence", id)),
+        _ => return Err(Problem::not_found("silence", id).into()),
     }
     context.propose(&caller, key, NotificationChange::EndSilence(id).into()).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
 use crate::api::from_state::project;
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
+use crate::control::admission::check_template;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::PLACEMENT_RULES_MAX;
-use crate::model::access::{Kind, Permission, Role, Verb};
+use crate::model::access::Role;
 use crate::model::name::ProjectName;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::{Measure, QuotaEdit};
@@ -98,20 +98,6 @@ async fn change(
     Ok(Json(project::row(&state, known, state.capacity())))
 }
 
-/// Refuses a caller who may not read a template, or give its members their roles in `name`.
-pub(crate) fn check_template(
-    state: &crate::state::State,
-    caller: &Caller,
-    like: &ProjectName,
-    name: &ProjectName,
-) -> Result<(), Problem> {
-    for kind in [Kind::Variable, Kind::Policy] {
-        caller.needs(Permission::new(Verb::Read, kind), Some(like))?;
-    }
-    let mut members = state.projects().get(like).into_iter().flat_map(|one| &one.settings.members);
-    members.try_for_each(|(token, role)| caller.needs_role(*role, name, &format!("member {token}")))
-}
-
 /// Creates a project.
 #[utoipa::path(
     post, path = "/v1/projects", tag = "projects", params(WriteHeaders), request_body = ProjectRequest,
@@ -119,11 +105,11 @@ pub(crate) fn check_template(
 )]
 pub(crate) async fn create_project(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
-) -> Result<(StatusCode, Json<ProjectRow>), Problem> {
+) -> Result<(StatusCode, Json<ProjectRow>), ProblemResponse> {
     let name = parse_field("name", ask.name.as_deref().unwrap_or_default())?;
     let (inactive, by) = (ask.inactive, caller.name().to_owned());
     let project = ProjectName::clone(&name);
@@ -149,22 +135,24 @@ pub(crate) async fn create_project(
 )]
 pub(crate) async fn set_project(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
-) -> Result<Json<ProjectRow>, Problem> {
+) -> Result<Json<ProjectRow>, ProblemResponse> {
     if ask.like.is_some() {
-        return Err(Problem::invalid("like applies to a new project only; remove it"));
+        return Err(Problem::invalid("like applies to a new project only; remove it").into());
     }
     if ask.inactive || ask.name.as_deref().is_some_and(|other| other != name.as_str()) {
-        return Err(Problem::invalid("name and inactive apply to a new project only; remove them"));
+        return Err(
+            Problem::invalid("name and inactive apply to a new project only; remove them").into()
+        );
     }
     let project = name.clone();
     let editor = caller.clone();
     let edit = context.work.parse(bytes, move || edit(&editor, &project, ask)).await??;
-    change(&context, &caller, key, name, ProjectChange::Set(edit)).await
+    Ok(change(&context, &caller, key, name, ProjectChange::Set(edit)).await?)
 }
 
 /// Makes an inactive or paused project active.
@@ -175,12 +163,12 @@ pub(crate) async fn set_project(
 )]
 pub(crate) async fn start_project(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<ProjectRow>, Problem> {
-    change(&context, &caller, key, name, ProjectChange::Start).await
+) -> Result<Json<ProjectRow>, ProblemResponse> {
+    Ok(change(&context, &caller, key, name, ProjectChange::Start).await?)
 }
 
 /// Pauses a project: nothing new is placed.
@@ -191,12 +179,12 @@ pub(crate) async fn start_project(
 )]
 pub(crate) async fn pause_project(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ProjectName>,
     Params(PauseProject { stop }): Params<PauseProject>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<ProjectRow>, Problem> {
-    change(&context, &caller, key, name, ProjectChange::Pause { stop }).await
+) -> Result<Json<ProjectRow>, ProblemResponse> {
+    Ok(change(&context, &caller, key, name, ProjectChange::Pause { stop }).await?)
 }
 
 /// Completes a project: stops its jobs, and makes it read-only for good.
@@ -207,12 +195,12 @@ pub(crate) async fn pause_project(
 )]
 pub(crate) async fn complete_project(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<ProjectRow>, Problem> {
-    change(&context, &caller, key, name, ProjectChange::Complete).await
+) -> Result<Json<ProjectRow>, ProblemResponse> {
+    Ok(change(&context, &caller, key, name, ProjectChange::Complete).await?)
 }
 
 /// Deletes a project. It is `deleting` until its last replica has stopped.
@@ -223,11 +211,11 @@ pub(crate) async fn complete_project(
 )]
 pub(crate) async fn delete_project(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(project): PathParam<ProjectName>,
     Params(DeleteProject { cascade }): Params<DeleteProject>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let change = ProjectChange::Delete { cascade };
     context.propose(&caller, key, Command::ChangeProject { project, change }).await?;
     Ok(StatusCode::NO_CONTENT)

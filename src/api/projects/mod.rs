@@ -5,5 +5,5 @@ pub(super) mod names;
 pub(super) mod read;
 pub(super) mod usage;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[change::ROUTES, names::ROUTES, read::ROUTES, usage::ROUTES];

@@ -1,16 +1,15 @@
 //! The host names, paths, volumes, networks and shared jobs of a project, and the exceptions that jobs keep.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
 use super::change::parse_field;
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::from_state::ownership;
-use crate::api::guard::Caller;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
@@ -52,12 +51,12 @@ fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
 )]
 pub(crate) async fn change_name(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(project): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<NameRequest>,
-) -> Result<Json<NameRow>, Problem> {
+) -> Result<Json<NameRow>, ProblemResponse> {
     let (action, kind) = (action(&ask)?, parse_field("kind", &ask.kind)?);
     let is_relative = kind == NameKind::Job && !ask.name.contains('/');
     let text = if is_relative { format!("{project}/{}", ask.name) } else { ask.name };
@@ -86,13 +85,13 @@ pub(crate) async fn change_name(
 )]
 pub(crate) async fn list_exceptions(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<List>,
-) -> Result<Indexed<Page<ExceptionRow>>, Problem> {
+) -> Result<Indexed<Page<ExceptionRow>>, ProblemResponse> {
     let ask: page::PageRequest<(JobId, usize)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let (state, read) = (&*view.state, Permission::new(Verb::Read, Kind::Project));
         let jobs = state.jobs().filter(|(_, job)| job.exceptions.is_some()).map(|(id, _)| id);
         let rows = jobs.filter(|id| caller.may(read, Some(&id.project))).flat_map(|id| {
@@ -102,5 +101,5 @@ pub(crate) async fn list_exceptions(
         let rows = rows.filter(|(key, _)| ask.after.as_ref().is_none_or(|after| key > after));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
-    .await
+    .await?)
 }

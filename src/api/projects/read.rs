@@ -1,14 +1,14 @@
 //! Lists projects, and shows one.
 
+use axum::Extension;
 use axum::extract::State;
 
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
 use crate::api::from_state::project;
-use crate::api::guard::Caller;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
 use crate::view::Page;
@@ -25,13 +25,13 @@ pub(crate) const ROUTES: &[Route] =
 )]
 pub(crate) async fn list_projects(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<List>,
-) -> Result<Indexed<Page<ProjectRow>>, Problem> {
+) -> Result<Indexed<Page<ProjectRow>>, ProblemResponse> {
     let ask: page::PageRequest<ProjectName> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let (state, capacity) = (&*view.state, view.state.capacity());
         let rows = state
             .projects()
@@ -41,7 +41,7 @@ pub(crate) async fn list_projects(
             .map(|one| (one.name.clone(), project::row(state, one, capacity)));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
-    .await
+    .await?)
 }
 
 /// A project with its quota, and with the jobs that wait and why.
@@ -54,7 +54,7 @@ pub(crate) async fn read_project(
     State(context): State<Context>,
     PathParam(name): PathParam<ProjectName>,
     Params(query): Params<Read>,
-) -> Result<Indexed<ProjectStatus>, Problem> {
+) -> Result<Indexed<ProjectStatus>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
     blocking(&context, move || {

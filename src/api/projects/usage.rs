@@ -7,12 +7,12 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
-use crate::api::context::Context;
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
 use crate::api::measurements::map::parse_past_time;
 use crate::api::measurements::reader::{history, millis, report};
-use crate::api::permissions::{Route, route};
+use crate::control::{Context, Problem};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
 use crate::model::variable::{Layer, VariablePath};
@@ -76,7 +76,7 @@ pub(crate) async fn read_project_usage(
     State(context): State<Context>,
     PathParam(name): PathParam<ProjectName>,
     Params(query): Params<ProjectUsageQuery>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let now = context.clock.now();
     let until = parse_past_time(query.until.as_deref(), now, "until")?.unwrap_or(now);
     let since = parse_past_time(query.since.as_deref(), until, "since")?.unwrap_or(until - MONTH);
@@ -97,7 +97,7 @@ pub(crate) async fn read_project_usage(
     let (mut jobs, mut total, mut gaps) = measured.await?;
     // A project that was deleted may still have to pay.
     if jobs.is_empty() && state.projects().get(&name).is_none() {
-        return Err(Problem::not_found("project", name));
+        return Err(Problem::not_found("project", name).into());
     }
     if !history.is_enabled() {
         gaps.push("this server keeps no measurements".to_owned());

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -11,16 +12,15 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 
 use super::read::in_project;
-use crate::api::context::{Context, Indexed};
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
-use crate::api::guard::Caller;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::artifact::{
     ArtifactFile, ArtifactSet, CHECKSUM_HEADER, DownloadArtifacts, ListArtifacts,
 };
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::ARTIFACTS_LISTED_MAX;
 use crate::model::access::Digest;
 use crate::model::name::AllocId;
@@ -148,7 +148,7 @@ pub(crate) async fn list_artifacts(
     State(context): State<Context>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ListArtifacts>,
-) -> Result<Indexed<Page<ArtifactSet>>, Problem> {
+) -> Result<Indexed<Page<ArtifactSet>>, ProblemResponse> {
     let id = in_project(id, query.project.as_deref())?;
     let ask: page::PageRequest<(usize, u32)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
@@ -203,17 +203,17 @@ fn sources(
 )]
 pub(crate) async fn download_artifacts(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<DownloadArtifacts>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let id = in_project(id, query.project.as_deref())?;
     let run = find_run(&context.view(query.consistency).await?.state, &id)?;
     let index = find_step(&run, &query.step)?;
     let step = &run.workflow.steps[index];
     if !step.matrix.is_empty() && query.cell.is_none() {
         let detail = format!("step {} has a matrix; add ?cell=, for example 0", step.name);
-        return Err(Problem::bad_request(detail));
+        return Err(Problem::bad_request(detail).into());
     }
     let none = || {
         let label = label(&step.name, query.cell);

@@ -1,17 +1,17 @@
 //! Starts backfills.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::change::{CONTROL, values};
-use crate::api::context::{Context, Indexed, project};
-use crate::api::error::Problem;
-use crate::api::extract::{ExactJsonBody, IdempotencyKey, Params};
 use crate::api::from_state::run;
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::backfill::{BackfillStatus, StartBackfill};
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{ExactJsonBody, IdempotencyKey, Params};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::state::Command;
 use crate::state::runs::RunChange;
@@ -27,11 +27,11 @@ pub(crate) const ROUTES: &[Route] = &[route!(start_backfill, Control, Job, Body)
 )]
 pub(crate) async fn start_backfill(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     ExactJsonBody(request, bytes): ExactJsonBody<StartBackfill>,
-) -> Result<(StatusCode, Indexed<BackfillStatus>), Problem> {
+) -> Result<(StatusCode, Indexed<BackfillStatus>), ProblemResponse> {
     let StartBackfill { job, from, until, parallel, no_cache, inputs } = request;
     let name: JobName = job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
     let job = JobId { project: project(query.project.as_deref())?, name };

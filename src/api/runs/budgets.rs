@@ -1,20 +1,18 @@
 //! Reports the costs of runs, and changes the budgets of runs and projects.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
 
 use super::change::read_status;
 use super::read::in_project;
-use crate::api::audit::details::AuditDetails;
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::from_state::budget;
-use crate::api::guard::{Caller, ProjectScope};
 use crate::api::measurements::map::parse_past_time;
-use crate::api::permissions::{Route, route};
 use crate::api::projects::usage::prices;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::USAGE_NAMES_MAX;
 use crate::model::name::{JobId, JobName, ProjectName, TaskName};
 use crate::model::run::RunId;
@@ -39,8 +37,8 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(crate) async fn read_costs(
     State(context): State<Context>,
     Params(query): Params<CostQuery>,
-    listed: ProjectScope,
-) -> Result<Indexed<CostReport>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<CostReport>, ProblemResponse> {
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
     let (projects, now) = (listed.of_job(job.as_ref())?, context.clock.now());
@@ -86,15 +84,15 @@ fn amount(name: &str, number: f64) -> Result<Amount, Problem> {
 )]
 pub(crate) async fn raise_budget(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<RaiseBudget>,
-) -> Result<Indexed<RunStatus>, Problem> {
+) -> Result<Indexed<RunStatus>, ProblemResponse> {
     let run = in_project(id, query.project.as_deref())?;
     if let Some(Err(error)) = ask.step.as_deref().map(str::parse::<TaskName>) {
-        return Err(Problem::invalid(format!("step: {error}")));
+        return Err(Problem::invalid(format!("step: {error}")).into());
     }
     let mut limits = Amounts::default();
     for (name, number) in &ask.limits {
@@ -104,7 +102,7 @@ pub(crate) async fn raise_budget(
     let by = caller.name().to_owned();
     let change = BudgetChange::Raise { run: run.clone(), step: ask.step, limits, by };
     context.propose(&caller, key, change.into()).await?;
-    read_status(&context, &run).await
+    Ok(read_status(&context, &run).await?)
 }
 
 /// Changes what the runs of a project may spend in a period. `GET /v1/costs` shows the budget.
@@ -116,14 +114,14 @@ pub(crate) async fn raise_budget(
 )]
 pub(crate) async fn set_budget(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(project): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<SetBudget>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     if ask.limits.len() > USAGE_NAMES_MAX {
-        return Err(Problem::invalid(format!("limits: name at most {USAGE_NAMES_MAX}")));
+        return Err(Problem::invalid(format!("limits: name at most {USAGE_NAMES_MAX}")).into());
     }
     let warn = ask.warn.map(|all| all.into_iter().collect());
     let mut patch = BudgetPatch { warn, ..BudgetPatch::default() };
@@ -141,24 +139,4 @@ pub(crate) async fn set_budget(
     }
     context.propose(&caller, key, BudgetChange::Set(project, patch).into()).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-impl AuditDetails for BudgetChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Set(project, BudgetPatch { limits, period, warn, waits }) => {
-                let limits = limits.iter().map(|(name, limit)| match limit {
-                    Some(limit) => format!("{name}={limit}"),
-                    None => format!("{name}=none"),
-                });
-                let limits = limits.collect::<Vec<_>>().join(",");
-                json!({ "project": project, "budget": limits, "period": period, "warn": warn, "waits": waits })
-            }
-            Self::Raise { run, step, limits, .. } => {
-                let (JobId { project, name }, limits) = (&run.job, limits.to_string());
-                json!({ "project": project, "job": name, "run": run.number, "step": step, "budget": limits })
-            }
-            Self::Check => Value::Null,
-        }
-    }
 }

@@ -2,24 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use serde_json::Value as Any;
 
 use super::read::in_project;
-use crate::api::context::{Context, Indexed, project};
-use crate::api::error::Problem;
-use crate::api::extract::{
-    ExactJsonBody, IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam,
-};
 use crate::api::from_state::run;
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{
     AnswerRequest, ControlRuns, RetryRequest, RunRow, RunStatus, RunsChanged, StartRun,
 };
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::extract::{
+    ExactJsonBody, IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam,
+};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::access::{self, Permission, Role};
 use crate::model::expression::Value;
 use crate::model::name::{JobId, JobName};
@@ -77,11 +76,11 @@ pub(super) const CONTROL: Permission = Permission::new(access::Verb::Control, ac
 )]
 pub(crate) async fn start_run(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     ExactJsonBody(ask, bytes): ExactJsonBody<StartRun>,
-) -> Result<(StatusCode, Indexed<RunRow>), Problem> {
+) -> Result<(StatusCode, Indexed<RunRow>), ProblemResponse> {
     let name: JobName =
         ask.job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
     let job = JobId { project: project(query.project.as_deref())?, name };
@@ -112,14 +111,14 @@ pub(crate) async fn start_run(
 )]
 pub(crate) async fn control_runs(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<ControlRuns>,
-) -> Result<Json<RunsChanged>, Problem> {
+) -> Result<Json<RunsChanged>, ProblemResponse> {
     let verb = match ask.action.as_str() {
         "pause" | "resume" if ask.now => {
-            return Err(Problem::invalid("now: applies to cancel only; remove it"));
+            return Err(Problem::invalid("now: applies to cancel only; remove it").into());
         }
         // Format 2 has no cleanup.
         "cancel" if ask.now && context.newest().await?.state.format() >= THIRD => {
@@ -130,13 +129,13 @@ pub(crate) async fn control_runs(
         "cancel" => RunVerb::Cancel,
         other => {
             let detail = format!("action: unknown value {other:?}; use pause, resume or cancel");
-            return Err(Problem::invalid(detail));
+            return Err(Problem::invalid(detail).into());
         }
     };
     let job = ask.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("job: {error}")))?;
     if ask.run.is_some() && job.is_none() {
-        return Err(Problem::invalid("run: a number needs the workflow in job"));
+        return Err(Problem::invalid("run: a number needs the workflow in job").into());
     }
     let project = project(query.project.as_deref())?;
     caller.needs_on(CONTROL, Some(&project), job.as_ref().map(JobName::as_str))?;
@@ -144,7 +143,7 @@ pub(crate) async fn control_runs(
     let change = RunChange::Control { of, verb, by: caller.name().to_owned() };
     match context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?.reply {
         Reply::Runs { changed } => Ok(Json(RunsChanged { changed })),
-        _ => Err(Problem::internal("the runs were not changed")),
+        _ => Err(Problem::internal("the runs were not changed").into()),
     }
 }
 
@@ -166,12 +165,12 @@ pub(super) async fn read_status(
 )]
 pub(crate) async fn answer_run(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     ExactJsonBody(ask, bytes): ExactJsonBody<AnswerRequest>,
-) -> Result<Indexed<RunStatus>, Problem> {
+) -> Result<Indexed<RunStatus>, ProblemResponse> {
     let run = in_project(id, query.project.as_deref())?;
     let view = context.newest().await?;
     let known = view.state.runs().get(&run);
@@ -194,7 +193,7 @@ pub(crate) async fn answer_run(
                 from.join(" or "),
                 caller.name()
             );
-            return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail));
+            return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail).into());
         }
     }
     let change = RunChange::Answer {
@@ -205,7 +204,7 @@ pub(crate) async fn answer_run(
         by: caller.name().to_owned(),
     };
     context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
-    read_status(&context, &run).await
+    Ok(read_status(&context, &run).await?)
 }
 
 /// Runs steps again, with all that need them: those that have failed, or from one on. What else has
@@ -218,15 +217,15 @@ pub(crate) async fn answer_run(
 )]
 pub(crate) async fn retry_run(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<RetryRequest>,
-) -> Result<Indexed<RunStatus>, Problem> {
+) -> Result<Indexed<RunStatus>, ProblemResponse> {
     let run = in_project(id, query.project.as_deref())?;
     let by = caller.name().to_owned();
     let change = RunChange::Retry { run: run.clone(), from: ask.from, by };
     context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
-    read_status(&context, &run).await
+    Ok(read_status(&context, &run).await?)
 }

@@ -2,22 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
 
 use super::change::start;
-use crate::api::context::{Context, project};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, PathParam, body_within};
-use crate::api::guard::Caller;
-use crate::api::guard::bearer;
-use crate::api::permissions::{Route, route};
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
 use crate::auth::secret::{api_secret, digest};
+use crate::control::{Caller, Context, Problem, project};
+use crate::http::credentials::bearer;
+use crate::http::extract::{IdempotencyKey, Params, PathParam, body_within};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
 use crate::model::expression::{LongNumbers, MeteredScope, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
@@ -45,10 +44,10 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(crate) async fn create_hook(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
-) -> Result<(StatusCode, Json<HookCreated>), Problem> {
+) -> Result<(StatusCode, Json<HookCreated>), ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let random = |error| Problem::internal(format!("can't make a secret: {error}"));
     let secret = api_secret().map_err(random)?;
@@ -76,11 +75,11 @@ pub(crate) async fn create_hook(
 )]
 pub(crate) async fn remove_hook(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let change = RunChange::Hook { job, hook: None };
     context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
@@ -122,13 +121,13 @@ fn is_authenticated(
 )]
 pub(crate) async fn call_hook(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     // A signature is checked only after the whole body, so this much is held for any caller.
     let body = body_within(body, WEBHOOK_BODY_BYTES_MAX).await?;
     let id = JobId { project: project(query.project.as_deref())?, name };
@@ -137,14 +136,14 @@ pub(crate) async fn call_hook(
     // One answer for both cases, so that it does not reveal which workflows exist.
     if !hook.is_some_and(|hook| is_authenticated(&context, &hook, &headers, &body)) {
         let detail = "unknown workflow or secret; orch runs hook JOB makes a new one";
-        return Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail));
+        return Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail).into());
     }
     let workflow = view.state.job(&id).and_then(|job| job.spec().workflow.clone());
     let trigger = workflow.and_then(|workflow| workflow.webhook().cloned());
     let Some(trigger) = trigger else {
         let detail =
             format!("{id} has no webhook among its triggers; add trigger: {{ webhook: true }}");
-        return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
+        return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail).into());
     };
     let mut trigger_values = BTreeMap::from([("kind".to_owned(), Value::from("webhook"))]);
     if view.state.format() >= THIRD {

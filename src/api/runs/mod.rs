@@ -7,7 +7,7 @@ pub(super) mod change;
 pub(super) mod hook;
 pub(super) mod read;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[
     artifacts::ROUTES,
     backfill::ROUTES,
     budgets::ROUTES,

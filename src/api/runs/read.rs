@@ -2,16 +2,15 @@
 
 use axum::extract::State;
 
-use crate::api::context::{Context, Indexed, blocking, project};
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
 use crate::api::from_state::run;
-use crate::api::guard::ProjectScope;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::query::{ListRuns, ProjectRead};
 use crate::api::view::run::{Ledger, RunRow, RunStatus, ScheduleRow};
+use crate::control::{Context, Problem, ProjectScope, blocking, project};
+use crate::http::extract::{ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::state::runs::Run;
@@ -49,8 +48,8 @@ impl RunFilter {
 pub(crate) async fn list_runs(
     State(context): State<Context>,
     Params(query): Params<ListRuns>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<RunRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<RunRow>>, ProblemResponse> {
     // The time of the last one, and its ID.
     let ask: page::PageRequest<(u64, RunId)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
@@ -85,7 +84,7 @@ pub(crate) async fn read_run(
     State(context): State<Context>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectRead>,
-) -> Result<Indexed<RunStatus>, Problem> {
+) -> Result<Indexed<RunStatus>, ProblemResponse> {
     let id = in_project(id, query.project.as_deref())?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
@@ -107,7 +106,7 @@ pub(crate) async fn read_ledger(
     State(context): State<Context>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectRead>,
-) -> Result<Indexed<Ledger>, Problem> {
+) -> Result<Indexed<Ledger>, ProblemResponse> {
     let id = in_project(id, query.project.as_deref())?;
     let view = context.view(query.consistency).await?;
     let server = context.consensus.me().name.to_string();
@@ -126,14 +125,14 @@ pub(crate) async fn read_ledger(
 pub(crate) async fn list_schedules(
     State(context): State<Context>,
     Params(query): Params<ListRuns>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<ScheduleRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<ScheduleRow>>, ProblemResponse> {
     let ask: page::PageRequest<(JobId, u16)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let filter = RunFilter::new(&query, listed)?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let jobs = view.state.jobs().filter(|(id, _)| filter.matches(id));
         let rows = jobs.flat_map(|(id, job)| {
             let rows = run::schedules(&view.state, now, id, job).into_iter().zip(0_u16..);
@@ -142,7 +141,7 @@ pub(crate) async fn list_schedules(
         let rows = rows.filter(|(key, _)| ask.after.as_ref().is_none_or(|after| key > after));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
-    .await
+    .await?)
 }
 
 /// The run of the parameter `project`.

@@ -2,26 +2,24 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::{Extension, Json};
+use serde_json::json;
 
 use super::repository::Repository;
 use super::settings::{self, commit_prefix, duration};
 use super::{find, identity, source_id};
-use crate::api::admission::check_exists;
-use crate::audit::details::{AuditDetails, flag, with};
-use crate::context::Context;
-use crate::error::Problem;
-use crate::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam};
+use crate::control::admission::check_exists;
+use crate::control::{Caller, Context, Problem};
 use crate::from_state::source::row;
-use crate::guard::Caller;
+use crate::http::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Role, Verb};
 use crate::model::name::SourceName;
 use crate::model::source::{SourceId, SyncRequest};
-use crate::permissions::{Route, route};
-use crate::state::sources::{SourceAction, SourceChange};
+use crate::state::sources::SourceAction;
 use crate::view::query::{ProjectWrite, WriteHeaders};
 use crate::view::source::{PutSource, RollbackSource, SourceRow, SuspendSource, SyncSource};
 
@@ -56,19 +54,19 @@ async fn change(
 )]
 pub(super) async fn put_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(put): JsonBody<PutSource>,
-) -> Result<Json<SourceRow>, Problem> {
+) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     caller.audit.describe(json!({ "project": id.project, "source": id.name }));
     check_exists(&context, &caller, &id.project).await?;
     let state = context.newest().await?.state;
     let spec = Arc::new(settings::parse(&state, &caller, &id, put)?);
     Repository::new(&context, &id).remote(&state, &spec).await.map_err(Problem::invalid)?;
-    change(&context, &caller, key, &id, SourceAction::Put(spec)).await
+    Ok(change(&context, &caller, key, &id, SourceAction::Put(spec)).await?)
 }
 
 /// Removes a source with its bindings and previews. What it has applied stays.
@@ -79,11 +77,11 @@ pub(super) async fn put_source(
 )]
 pub(super) async fn remove_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     context.propose(&caller, key, SourceAction::Remove.on(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -98,19 +96,19 @@ pub(super) async fn remove_source(
 )]
 pub(super) async fn sync_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(body): OptionalJsonBody<SyncSource>,
-) -> Result<Json<SourceRow>, Problem> {
+) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     if body.prune {
         caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&id.project))?;
     }
     let commit = commit_prefix("commit", body.commit)?;
     let request = SyncRequest { by: caller.name().to_owned(), commit, prune: body.prune };
-    change(&context, &caller, key, &id, SourceAction::Request(request)).await
+    Ok(change(&context, &caller, key, &id, SourceAction::Request(request)).await?)
 }
 
 /// Applies an earlier commit, and holds it until a newer one arrives. It also needs the permissions
@@ -123,12 +121,12 @@ pub(super) async fn sync_source(
 )]
 pub(super) async fn rollback_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(body): OptionalJsonBody<RollbackSource>,
-) -> Result<Json<SourceRow>, Problem> {
+) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     let state = context.newest().await?.state;
     if let Some(source) = state.sources().get(&id) {
@@ -138,7 +136,7 @@ pub(super) async fn rollback_source(
         caller.needs_rules(&rules, Some(&id.project), &what)?;
     }
     let (by, to) = (caller.name().to_owned(), commit_prefix("to", body.to)?);
-    change(&context, &caller, key, &id, SourceAction::Rollback { by, to }).await
+    Ok(change(&context, &caller, key, &id, SourceAction::Rollback { by, to }).await?)
 }
 
 /// Ends a running sync; until the source is resumed, it only syncs on request.
@@ -150,22 +148,22 @@ pub(super) async fn rollback_source(
 )]
 pub(super) async fn suspend_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(body): OptionalJsonBody<SuspendSource>,
-) -> Result<Json<SourceRow>, Problem> {
+) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     let duration = body.r#for.map(|text| duration("for", &text, 1)).transpose()?;
-    change(
+    Ok(change(
         &context,
         &caller,
         key,
         &id,
         SourceAction::Suspend { by: caller.name().to_owned(), duration },
     )
-    .await
+    .await?)
 }
 
 /// Ends a suspension.
@@ -176,41 +174,11 @@ pub(super) async fn suspend_source(
 )]
 pub(super) async fn resume_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<SourceRow>, Problem> {
+) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
-    change(&context, &caller, key, &id, SourceAction::Resume).await
-}
-
-impl AuditDetails for SourceChange {
-    fn audit_details(&self) -> Value {
-        let more = match &self.action {
-            SourceAction::Put(spec) => json!({
-                "git": spec.url, "ref": spec.reference, "path": spec.path,
-                "prune": flag(spec.prune), "manual": flag(spec.manual), "local": flag(spec.local),
-                "credentials": spec.credentials, "notify": spec.notify,
-                "previews": spec.previews.as_ref().map(crate::from_state::preview::settings),
-                "signed": spec.signed_by.is_some(),
-                "after": spec.after.as_ref().map(ToString::to_string),
-            }),
-            SourceAction::Suspend { duration, .. } => {
-                json!({ "for": duration.map(|time| time.to_string()) })
-            }
-            SourceAction::Request(request) => {
-                json!({ "commit": request.commit, "prune": flag(request.prune) })
-            }
-            SourceAction::Rollback { to, .. } => json!({ "to": to }),
-            SourceAction::Remove
-            | SourceAction::Resume
-            | SourceAction::Hook(_)
-            | SourceAction::Reseal(..)
-            | SourceAction::Poll
-            | SourceAction::Reported(..)
-            | SourceAction::Step(..) => Value::Null,
-        };
-        with(json!({ "project": self.id.project, "source": self.id.name }), more)
-    }
+    Ok(change(&context, &caller, key, &id, SourceAction::Resume).await?)
 }

@@ -8,14 +8,13 @@ use serde_json::{Value, json};
 use super::identity::{self, WRITE_POLICY};
 use super::networks;
 use super::repository::CommitContents;
-use crate::admission::{
+use crate::control::admission::schema::check_change;
+use crate::control::admission::{
     AdmittedJob, MissingSecret, admit_one, allow_existing, check_jobs, check_readers_in,
 };
-use crate::context::Context;
+use crate::control::{Caller, Context, Problem, UNCHECKED, work_queues};
 use crate::env::work::Cancellation;
-use crate::error::{Problem, UNCHECKED};
 use crate::from_state::{diff, expose, job, workflow_warnings};
-use crate::guard::Caller;
 use crate::jobfile::writer;
 use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
 use crate::model::access::{Kind, Permission, Verb};
@@ -27,10 +26,8 @@ use crate::planner::sources::{SyncChanges, changes};
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Command, Stamp, State};
-use crate::variables::check_change;
 use crate::view::policy::PolicyRow;
 use crate::view::source::SourceDiffRow;
-use crate::work_queues;
 
 /// A refused write is tried again after the others, which may free its route or its quota.
 const ROUNDS: usize = 3;

@@ -9,11 +9,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::{poll, previews, sync};
-use crate::admission::{AdmittedJob, require_admitted};
 use crate::consensus::CommittedReply;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::context::Context;
-use crate::error::Problem;
+use crate::control::admission::{AdmittedJob, require_admitted};
+use crate::control::{Context, Problem};
 use crate::model::source::SourceId;
 use crate::state::State;
 use crate::state::sources::{Source, SourceAction, SourceTable, SyncFence, SyncStep};

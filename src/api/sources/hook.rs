@@ -1,23 +1,23 @@
 //! Webhooks of Git servers. A call only causes a poll, so that a replayed or late one can't choose
 //! a commit.
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
 
 use super::{find, source_id};
-use crate::api::guard::Caller;
 use crate::auth::secret::{api_secret, digest};
 use crate::auth::webhook_secrets::is_signature;
-use crate::context::Context;
-use crate::error::Problem;
-use crate::extract::{IdempotencyKey, Params, PathParam, body_within};
-use crate::guard::{bearer, unauthenticated};
+use crate::control::caller::unauthenticated;
+use crate::control::{Caller, Context};
+use crate::http::credentials::bearer;
+use crate::http::extract::{IdempotencyKey, Params, PathParam, body_within};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::WEBHOOK_BODY_BYTES_MAX;
 use crate::model::certificate::RawBytes;
 use crate::model::name::SourceName;
-use crate::permissions::{Route, route};
 use crate::server::secrets::vault::VaultError;
 use crate::state::sources::SourceAction;
 use crate::view::query::{ProjectWrite, WriteHeaders};
@@ -38,10 +38,10 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(super) async fn create_source_hook(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
-) -> Result<(StatusCode, Json<HookCreated>), Problem> {
+) -> Result<(StatusCode, Json<HookCreated>), ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     find(&context.newest().await?.state, &id)?;
     let secret = api_secret().map_err(VaultError::from)?;
@@ -60,11 +60,11 @@ pub(super) async fn create_source_hook(
 )]
 pub(super) async fn remove_source_hook(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     context.propose(&caller, key, SourceAction::Hook(None).on(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -80,13 +80,13 @@ pub(super) async fn remove_source_hook(
 )]
 pub(super) async fn call_source_hook(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     let body = body_within(body, WEBHOOK_BODY_BYTES_MAX).await?;
     let state = context.newest().await?.state;
@@ -97,7 +97,8 @@ pub(super) async fn call_source_hook(
     if !secret.is_some_and(|secret| is_authenticated(&secret, &headers, &body)) {
         return Err(unauthenticated(
             "unknown source or secret; orch source hook NAME makes a new one",
-        ));
+        )
+        .into());
     }
     context.propose(&caller, key, SourceAction::Poll.on(&id)).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::error::Problem;
-use crate::guard::Caller;
+use crate::control::{Caller, Problem};
 use crate::model::access::{ApiToken, Kind, Permission, Verb};
 use crate::model::issuer::TokenHolder;
 use crate::model::name::{ProjectName, RoleName};

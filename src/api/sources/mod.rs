@@ -22,14 +22,13 @@ mod sync;
 use std::sync::Arc;
 
 pub use self::controller::SourceController;
-use crate::context::project;
-use crate::error::Problem;
+use crate::control::{Problem, project};
 use crate::model::name::SourceName;
 use crate::model::source::SourceId;
 use crate::state::State;
 use crate::state::sources::Source;
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[change::ROUTES, hook::ROUTES, read::ROUTES];
 
 fn source_id(in_project: Option<&str>, name: SourceName) -> Result<SourceId, Problem> {

@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 
 use super::repository::Repository;
 use super::sync::bounded;
 use super::{check, find, source_id};
-use crate::context::{Context, Indexed, blocking};
-use crate::error::Problem;
-use crate::extract::{Params, PathParam};
+use crate::control::work_queues::{READ_TIMEOUT, timed_out};
+use crate::control::{Caller, Context, Problem, blocking};
 use crate::from_state::source::{row, status};
-use crate::guard::{Caller, ProjectScope};
+use crate::http::extract::{ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::name::SourceName;
-use crate::permissions::{Route, route};
 use crate::view::Page;
 use crate::view::query::ProjectRead;
 use crate::view::source::{SourceDiff, SourceRow, SourceStatus};
-use crate::work_queues::{READ_TIMEOUT, timed_out};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_sources, Read, Job, List),
@@ -33,15 +33,15 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(super) async fn list_sources(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<SourceRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<SourceRow>>, ProblemResponse> {
     let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let shown = view.state.sources().all().filter(|(id, _)| listed.includes(&id.project));
         let items = shown.map(|(id, source)| row(&view.state, now, id, source)).collect();
         Indexed(view.applied_index, Page { items, next_cursor: None })
     })
-    .await
+    .await?)
 }
 
 /// A source with what it owns, and its history.
@@ -54,12 +54,14 @@ pub(super) async fn read_source(
     State(context): State<Context>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectRead>,
-) -> Result<Indexed<SourceStatus>, Problem> {
+) -> Result<Indexed<SourceStatus>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
     let source = find(&view.state, &id)?;
-    blocking(&context, move || Indexed(view.applied_index, status(&view.state, now, &id, &source)))
-        .await
+    Ok(blocking(&context, move || {
+        Indexed(view.applied_index, status(&view.state, now, &id, &source))
+    })
+    .await?)
 }
 
 /// Fetches the newest commit, and returns what a requested sync would change.
@@ -70,10 +72,10 @@ pub(super) async fn read_source(
 )]
 pub(super) async fn diff_source(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectRead>,
-) -> Result<Indexed<SourceDiff>, Problem> {
+) -> Result<Indexed<SourceDiff>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     let view = context.view(query.consistency).await?;
     let mut source = find(&view.state, &id)?;

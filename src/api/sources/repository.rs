@@ -6,7 +6,7 @@ use std::sync::Arc;
 use orch_git::{AllowedSigners, Checkout, GitError, ObjectId, Remote};
 
 use super::{files, one_line, previews};
-use crate::context::Context;
+use crate::control::Context;
 use crate::jobfile::source::VariableDefinition;
 use crate::limits::{MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
 use crate::model::certificate::RawBytes;

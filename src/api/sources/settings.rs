@@ -4,8 +4,7 @@ use orch_git::{AllowedSigners, check_url};
 
 use super::identity::ceiling;
 use super::previews;
-use crate::error::Problem;
-use crate::guard::Caller;
+use crate::control::{Caller, Problem};
 use crate::limits::{SOURCE_DURATION_MS_MAX, SOURCE_KEYS_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::privileges::Privilege;

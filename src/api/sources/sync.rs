@@ -13,11 +13,10 @@ use super::check::{self, SyncPlan};
 use super::controller::{SourceWorker, TICK};
 use super::repository::{CommitContents, Repository};
 use super::{find, one_line};
-use crate::admission::AdmittedJob;
-use crate::admission::scan;
-use crate::context::blocking;
+use crate::control::admission::schema::check_change;
+use crate::control::admission::{AdmittedJob, scan};
+use crate::control::{Problem, UNCHECKED, blocking};
 use crate::env::retry::Backoff;
-use crate::error::{Problem, UNCHECKED};
 use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, SYNC_DETAILS_KEPT, SYNC_WRITES_MAX};
 use crate::model::source::{
     ItemKey, SourceCommit, SourceSpec, SyncCause, SyncProblem, SyncRecord, SyncState,
@@ -25,7 +24,6 @@ use crate::model::source::{
 use crate::planner::sources::{NextSync, health_step, is_repeated_failure, next_sync};
 use crate::state::sources::{ItemWrite, Source, SyncStep};
 use crate::state::{Command, Reply, codec};
-use crate::variables::check_change;
 use crate::view::audit::AuditedJob;
 use crate::view::source::SourceDiffRow;
 

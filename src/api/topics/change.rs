@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::{TopicAccess, convert};
-use crate::context::Context;
-use crate::error::Problem;
-use crate::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam};
-use crate::guard::Caller;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::Verb;
 use crate::model::name::ProjectName;
 use crate::model::topic::{SubscriptionSpec, TopicId, TopicRight, TopicSpec};
-use crate::permissions::{Route, route};
 use crate::state::Reply;
 use crate::state::topics::{PutMode, TopicChange};
 use crate::view::query::{ProjectWrite, WriteHeaders};
@@ -67,15 +66,16 @@ fn parse_grant(grant: &TopicGrant) -> Result<(ProjectName, BTreeSet<TopicRight>)
 )]
 pub(super) async fn create_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(given): OptionalJsonBody<TopicSettings>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let topic = own_topic(&caller, &name, &query)?;
     let spec = Arc::new(convert::topic_spec(TopicSpec::named(&topic.name), given)?);
-    apply(&context, &caller, key, TopicChange::Put { topic, spec, mode: PutMode::Create }).await
+    Ok(apply(&context, &caller, key, TopicChange::Put { topic, spec, mode: PutMode::Create })
+        .await?)
 }
 
 /// Changes settings of a topic.
@@ -87,12 +87,12 @@ pub(super) async fn create_topic(
 )]
 pub(super) async fn update_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(given): JsonBody<TopicSettings>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let topic = own_topic(&caller, &name, &query)?;
     let before = context
         .newest()
@@ -103,7 +103,8 @@ pub(super) async fn update_topic(
         .map(|found| TopicSpec::clone(&found.spec));
     let before = before.ok_or_else(|| Problem::not_found("topic", &topic))?;
     let spec = Arc::new(convert::topic_spec(before, given)?);
-    apply(&context, &caller, key, TopicChange::Put { topic, spec, mode: PutMode::Update }).await
+    Ok(apply(&context, &caller, key, TopicChange::Put { topic, spec, mode: PutMode::Update })
+        .await?)
 }
 
 /// Removes a topic with its messages, grants and subscriptions.
@@ -114,13 +115,13 @@ pub(super) async fn update_topic(
 )]
 pub(super) async fn remove_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let topic = own_topic(&caller, &name, &query)?;
-    apply(&context, &caller, key, TopicChange::Remove { topic }).await
+    Ok(apply(&context, &caller, key, TopicChange::Remove { topic }).await?)
 }
 
 /// Removes all messages of a topic.
@@ -131,14 +132,19 @@ pub(super) async fn remove_topic(
 )]
 pub(super) async fn purge_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let topic = own_topic(&caller, &name, &query)?;
-    apply(&context, &caller, key, TopicChange::Purge { topic, from: 0, before: None, filter: None })
-        .await
+    Ok(apply(
+        &context,
+        &caller,
+        key,
+        TopicChange::Purge { topic, from: 0, before: None, filter: None },
+    )
+    .await?)
 }
 
 /// Gives another project rights that the caller has itself.
@@ -150,12 +156,12 @@ pub(super) async fn purge_topic(
 )]
 pub(super) async fn grant_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(grant): JsonBody<TopicGrant>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Write, &name, query.project.as_deref())?;
     let (to, rights) = parse_grant(&grant)?;
     for right in &rights {
@@ -165,7 +171,8 @@ pub(super) async fn grant_topic(
         };
         access.check(&caller, verb)?;
     }
-    apply(&context, &caller, key, TopicChange::Grant { topic: access.topic, to, rights }).await
+    Ok(apply(&context, &caller, key, TopicChange::Grant { topic: access.topic, to, rights })
+        .await?)
 }
 
 /// Revokes rights of another project. With `subscribe`, its subscriptions are removed.
@@ -177,15 +184,15 @@ pub(super) async fn grant_topic(
 )]
 pub(super) async fn revoke_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(grant): JsonBody<TopicGrant>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let topic = own_topic(&caller, &name, &query)?;
     let (from, rights) = parse_grant(&grant)?;
-    apply(&context, &caller, key, TopicChange::Revoke { topic, from, rights }).await
+    Ok(apply(&context, &caller, key, TopicChange::Revoke { topic, from, rights }).await?)
 }
 
 /// Creates a subscription, or changes its settings.
@@ -197,12 +204,12 @@ pub(super) async fn revoke_topic(
 )]
 pub(super) async fn put_subscription(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SubscriptionQuery>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(given): OptionalJsonBody<SubscriptionSettings>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.subscription(query.subscription.as_deref())?;
     let before = {
@@ -217,13 +224,13 @@ pub(super) async fn put_subscription(
     let mode =
         if given == SubscriptionSettings::default() { PutMode::Ensure } else { PutMode::Upsert };
     let spec = Arc::new(convert::subscription_spec(before.unwrap_or_default(), given)?);
-    apply(
+    Ok(apply(
         &context,
         &caller,
         key,
         TopicChange::Subscribe { topic: access.topic, subscription, spec, mode },
     )
-    .await
+    .await?)
 }
 
 /// Removes a subscription with its dead letters.
@@ -234,15 +241,20 @@ pub(super) async fn put_subscription(
 )]
 pub(super) async fn remove_subscription(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SubscriptionQuery>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.subscription(query.subscription.as_deref())?;
-    apply(&context, &caller, key, TopicChange::Unsubscribe { topic: access.topic, subscription })
-        .await
+    Ok(apply(
+        &context,
+        &caller,
+        key,
+        TopicChange::Unsubscribe { topic: access.topic, subscription },
+    )
+    .await?)
 }
 
 /// Delivers dead letters again.
@@ -254,17 +266,17 @@ pub(super) async fn remove_subscription(
 )]
 pub(super) async fn redrive(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SubscriptionQuery>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(given): OptionalJsonBody<RedriveRequest>,
-) -> Result<Json<MessageCount>, Problem> {
+) -> Result<Json<MessageCount>, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.any_subscription(query.subscription.as_deref())?;
     let change = TopicChange::Redrive { topic: access.topic, subscription, seq: given.seq };
     match context.propose(&caller, key, change.into()).await?.reply {
         Reply::Written { count } => Ok(Json(MessageCount { count: count.into() })),
-        _ => Err(Problem::internal("unexpected reply to a redrive (bug)")),
+        _ => Err(Problem::internal("unexpected reply to a redrive (bug)").into()),
     }
 }

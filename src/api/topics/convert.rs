@@ -7,7 +7,7 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::error::Problem;
+use crate::control::Problem;
 use crate::limits::{
     API_MESSAGE_WAIT_MS_MAX, API_MESSAGES_BYTES_MAX, TOPIC_DURATION_MS_MAX, TOPIC_HEADERS_MAX,
     TOPIC_MESSAGE_OVERHEAD_BYTES, TOPIC_PULL_MAX,

@@ -1,19 +1,18 @@
 //! Publishes, pulls, settles and reads messages, through the server's `Broker`.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
 use super::{TopicAccess, convert};
-use crate::context::Context;
-use crate::error::Problem;
-use crate::extract::{JsonBody, NoIdempotencyKey, OptionalJsonBody, Params, PathParam};
-use crate::guard::Caller;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{JsonBody, NoIdempotencyKey, OptionalJsonBody, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{API_MESSAGES_BYTES_MAX, API_MESSAGES_MAX, TOPIC_PULL_MAX};
 use crate::model::access::Verb;
 use crate::model::topic::{
     PublishAck, SubscriptionId, TopicError, TopicErrorKind, TopicId, TopicRight,
 };
-use crate::permissions::{Route, route};
 use crate::server::topics::Pending;
 use crate::view::Page;
 use crate::view::query::ProjectWrite;
@@ -135,15 +134,15 @@ pub(super) async fn take(
 )]
 pub(super) async fn publish_messages(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectWrite>,
     _: NoIdempotencyKey,
     JsonBody(request): JsonBody<PublishRequest>,
-) -> Result<Json<Page<PublishRow>>, Problem> {
+) -> Result<Json<Page<PublishRow>>, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Publish, &name, query.project.as_deref())?;
     let pending = queue_messages(&context, &access, request).await?;
-    confirm_messages(pending).await.map(Json)
+    Ok(confirm_messages(pending).await.map(Json)?)
 }
 
 /// Takes the next messages of a subscription.
@@ -155,16 +154,16 @@ pub(super) async fn publish_messages(
 )]
 pub(super) async fn pull_messages(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SubscriptionQuery>,
     _: NoIdempotencyKey,
     OptionalJsonBody(request): OptionalJsonBody<PullMessages>,
-) -> Result<Json<Page<MessageRow>>, Problem> {
+) -> Result<Json<Page<MessageRow>>, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.subscription(query.subscription.as_deref())?;
     let _slot = context.stream_slot(&caller)?;
-    take(&context, &access.topic, &subscription, request).await.map(Json)
+    Ok(take(&context, &access.topic, &subscription, request).await.map(Json)?)
 }
 
 /// Acknowledges deliveries, returns them, or asks for more time.
@@ -176,16 +175,16 @@ pub(super) async fn pull_messages(
 )]
 pub(super) async fn settle_messages(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SubscriptionQuery>,
     _: NoIdempotencyKey,
     JsonBody(request): JsonBody<SettleRequest>,
-) -> Result<Json<MessageCount>, Problem> {
+) -> Result<Json<MessageCount>, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.subscription(query.subscription.as_deref())?;
     let pending = queue_answers(&context, &access.topic, &subscription, request).await?;
-    confirm_answers(pending).await.map(Json)
+    Ok(confirm_answers(pending).await.map(Json)?)
 }
 
 /// Reads messages without consuming them.
@@ -196,10 +195,10 @@ pub(super) async fn settle_messages(
 )]
 pub(super) async fn read_messages(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ReadMessages>,
-) -> Result<Json<MessageList>, Problem> {
+) -> Result<Json<MessageList>, ProblemResponse> {
     let TopicAccess { topic, by } =
         TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let pull = convert::pull(TOPIC_PULL_MAX, query.wait)?;
@@ -214,7 +213,11 @@ pub(super) async fn read_messages(
             (None, Some(last)) => {
                 stored.messages_from(0).nth_back(last as usize).map_or(1, |before| before.seq + 1)
             }
-            _ => return Err(Problem::bad_request("?from= conflicts with ?last=; use one of them")),
+            _ => {
+                return Err(
+                    Problem::bad_request("?from= conflicts with ?last=; use one of them").into()
+                );
+            }
         }
     };
     let found = context.topics.tail(&by, &topic, from, pull);
@@ -231,10 +234,10 @@ pub(super) async fn read_messages(
 )]
 pub(super) async fn read_dead_letters(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ReadDeadLetters>,
-) -> Result<Json<MessageList>, Problem> {
+) -> Result<Json<MessageList>, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let id = access.any_subscription(query.subscription.as_deref())?;
     let view = context.newest().await?;

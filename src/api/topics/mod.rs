@@ -7,16 +7,12 @@ mod messages;
 mod read;
 mod socket;
 
-use axum::http::StatusCode;
-
-use crate::context::only_project;
-use crate::error::Problem;
-use crate::guard::Caller;
+use crate::control::{Caller, Problem, only_project};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
-use crate::model::topic::{SubscriptionId, TopicError, TopicErrorKind, TopicId};
+use crate::model::topic::{SubscriptionId, TopicId};
 
-pub(crate) const RESOURCES: crate::permissions::Resources =
+pub(crate) const RESOURCES: crate::http::routes::Resources =
     &[change::ROUTES, messages::ROUTES, read::ROUTES, socket::ROUTES];
 
 /// A topic, and the project in which the caller has a permission for it.
@@ -82,23 +78,4 @@ impl TopicAccess {
 
 fn required(subscription: Option<&str>) -> Result<&str, Problem> {
     subscription.ok_or_else(|| Problem::bad_request("subscription missing; add ?subscription=NAME"))
-}
-
-impl From<TopicError> for Problem {
-    fn from(error: TopicError) -> Self {
-        use TopicErrorKind as Error;
-        let (status, code) = match error.kind {
-            Error::NoTopic | Error::NoSubscription => (StatusCode::NOT_FOUND, "not_found"),
-            Error::Denied => (StatusCode::FORBIDDEN, "forbidden"),
-            Error::Invalid => (StatusCode::UNPROCESSABLE_ENTITY, "invalid"),
-            Error::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
-            Error::FullBytes | Error::FullMessages | Error::Quota => {
-                (StatusCode::CONFLICT, "refused")
-            }
-            Error::WrongSequence(_) | Error::StaleReceipt => (StatusCode::CONFLICT, "conflict"),
-            Error::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "no_leader"),
-            Error::Unknown => (StatusCode::GATEWAY_TIMEOUT, "outcome_unknown"),
-        };
-        Self::new(status, code, error.message)
-    }
 }

@@ -1,18 +1,18 @@
 //! The list of topics and the status of one, without any message.
 
+use axum::Extension;
 use axum::extract::State;
 
 use super::TopicAccess;
-use crate::context::{Context, Indexed, blocking};
-use crate::error::Problem;
-use crate::extract::{Params, PathParam};
-use crate::guard::{Caller, ProjectScope};
+use crate::control::{Caller, Context, Problem, ProjectScope, blocking};
+use crate::http::extract::{ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::access::Verb;
 use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
 use crate::model::topic::{OnFull, TopicId};
 use crate::page;
-use crate::permissions::{Route, route};
 use crate::state::topics::Topic;
 use crate::view::Page;
 use crate::view::query::{ListJobs, ProjectRead};
@@ -85,13 +85,13 @@ fn topic_row(topic: &Topic, scope: &ProjectScope, now: Timestamp) -> TopicRow {
 pub(super) async fn list_topics(
     State(context): State<Context>,
     Params(query): Params<ListJobs>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<TopicRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<TopicRow>>, ProblemResponse> {
     let request = page::parse_request::<TopicId>(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     listed.check_exists(&view.state)?;
     let now = context.consensus.state_time();
-    blocking(&context, move || {
+    Ok(blocking(&context, move || {
         let rows = view
             .state
             .topics()
@@ -103,7 +103,7 @@ pub(super) async fn list_topics(
             .map(|one| (&one.id, topic_row(one, &listed, now)));
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
-    .await
+    .await?)
 }
 
 /// A topic with its grants and subscriptions.
@@ -114,10 +114,10 @@ pub(super) async fn list_topics(
 )]
 pub(super) async fn read_topic(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<ProjectRead>,
-) -> Result<Indexed<TopicRow>, Problem> {
+) -> Result<Indexed<TopicRow>, ProblemResponse> {
     let TopicAccess { topic, by } =
         TopicAccess::new(&caller, Verb::Read, &name, query.project.as_deref())?;
     let view = context.view(query.consistency).await?;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket};
 use axum::response::Response;
@@ -14,14 +15,13 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::{TopicAccess, messages};
-use crate::context::{Context, StreamSlot};
-use crate::error::Problem;
-use crate::extract::{Params, PathParam, read_json};
-use crate::guard::Caller;
+use crate::control::{Caller, Context, Problem, StreamSlot};
+use crate::http::extract::{Params, PathParam, read_json};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::{API_BODY_BYTES_MAX, API_SOCKET_REQUESTS_MAX};
 use crate::model::access::Verb;
 use crate::model::topic::TopicRight;
-use crate::permissions::{Route, route};
 use crate::socket::{Upgrade, bounded, require_upgrade};
 use crate::view::topic::{SubscriptionQuery, TopicSocketRequest};
 
@@ -52,11 +52,11 @@ struct TopicSocket {
 )]
 pub(super) async fn topic_socket(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SubscriptionQuery>,
     upgrade: Upgrade,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let verb = if query.subscription.is_some() { Verb::Subscribe } else { Verb::Publish };
     let access = TopicAccess::new(&caller, verb, &name, query.project.as_deref())?;
     let upgrade = bounded(require_upgrade(upgrade)?);

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
 use super::{change, layer};
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, PathParam};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::model::configuration::{PathSet, effect_on};
 use crate::model::expression::Value;
 use crate::model::variable::{Layer, Variable, VariablePath};
@@ -47,7 +46,7 @@ pub(crate) async fn read_history(
     State(context): State<Context>,
     PathParam(path): PathParam<VariablePath>,
     Params(query): Params<ReadVariable>,
-) -> Result<Indexed<Page<Revision>>, Problem> {
+) -> Result<Indexed<Page<Revision>>, ProblemResponse> {
     let key = (layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?, path);
     let view = context.view(query.consistency).await?;
     let last =
@@ -64,11 +63,11 @@ pub(crate) async fn read_history(
 )]
 pub(crate) async fn roll_back(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(path): PathParam<VariablePath>,
     Params(query): Params<RollbackVariable>,
     IdempotencyKey(once): IdempotencyKey,
-) -> Result<Json<Revision>, Problem> {
+) -> Result<Json<Revision>, ProblemResponse> {
     let key = (layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?, path);
     let edit = VariableEdit::Rollback { to: query.to };
     let back = VariableChange::new(key.clone(), edit, None);
@@ -88,7 +87,7 @@ pub(crate) async fn explain(
     State(context): State<Context>,
     PathParam(path): PathParam<VariablePath>,
     Params(query): Params<ReadVariable>,
-) -> Result<Indexed<Explanation>, Problem> {
+) -> Result<Indexed<Explanation>, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let view = context.view(query.consistency).await?;
     let (state, key) = (view.state, path.clone());

@@ -1,9 +1,7 @@
 //! `/v1/variables` and `/v1/config`: values in layers, their revisions, and what a job gets of them.
 
 pub(super) mod layers;
-mod partial;
 mod reservation;
-mod schema;
 pub(super) mod values;
 
 use std::time::Duration;
@@ -11,21 +9,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::reservation::ReservationGuard;
-use self::schema::SchemaChecks;
-use super::context::{Context, blocking, project};
-use super::error::Problem;
-use super::guard::Caller;
 use super::projects::usage::read_prices;
-use crate::api::admission::check_exists;
-use crate::api::admission::check_readers;
 use crate::consensus::CommittedReply;
+use crate::control::UNCHECKED;
+use crate::control::admission::schema::SchemaChecks;
+use crate::control::admission::{check_exists, check_readers};
+use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::limits::VARIABLE_RETRY_MS;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::JobId;
 use crate::model::variable::{Layer, VariablePath};
 use crate::state::variables::{VariableChange, VariableEdit};
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[layers::ROUTES, values::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[layers::ROUTES, values::ROUTES];
 
 /// The layer that the parameters `project`, `job` and `cluster` name.
 fn layer(name: Option<&str>, job: Option<&str>, cluster: bool) -> Result<Layer, Problem> {
@@ -39,14 +35,6 @@ fn layer(name: Option<&str>, job: Option<&str>, cluster: bool) -> Result<Layer, 
             Err(error) => Err(Problem::invalid(format!("?job={job}: {error}"))),
         },
     }
-}
-
-/// Checks a change against schemas and readers; returns its [`VariableChange::checked`].
-pub(super) fn check_change(
-    state: &crate::state::State,
-    change: VariableChange,
-) -> Result<Option<u64>, Problem> {
-    Ok(SchemaChecks::default().check(state, change)?.checked)
 }
 
 /// Changes a variable, if the caller and all schemas allow it.
@@ -88,7 +76,7 @@ async fn change(
             (change, checks) = blocking(context, check).await??;
         }
         match context.propose(caller, key.clone(), change.into()).await {
-            Err(problem) if problem.code == super::error::UNCHECKED => {
+            Err(problem) if problem.code == UNCHECKED => {
                 (contended, needs_check) = (needs_check, true);
             }
             outcome => return outcome,

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use crate::api::context::Context;
-use crate::api::error::Problem;
 use crate::consensus::{Consensus, ProposeError, View};
+use crate::control::{Context, Problem};
 use crate::limits::LAYER_RESERVATION_MS;
 use crate::model::variable::Layer;
 use crate::state::Command;

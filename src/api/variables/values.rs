@@ -1,18 +1,17 @@
 //! `/v1/variables`: key-value configuration of the cluster, a project or a job, with compare-and-set.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::{change, layer};
-use crate::api::context::{Context, INDEX_HEADER, Indexed};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, PathParam, WholeBody};
 use crate::api::from_state::source::variable_warning;
-use crate::api::guard::{Caller, ProjectScope};
 use crate::api::page;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, ListScope, Params, PathParam, WholeBody};
+use crate::http::reply::{INDEX_HEADER, Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::variable::{Layer, VariablePath};
@@ -37,8 +36,8 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(crate) async fn list_variables(
     State(context): State<Context>,
     Params(query): Params<ListVariables>,
-    listed: ProjectScope,
-) -> Result<Indexed<Page<VariableRow>>, Problem> {
+    ListScope(listed): ListScope,
+) -> Result<Indexed<Page<VariableRow>>, ProblemResponse> {
     let ask: page::PageRequest<(ProjectName, VariablePath)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let listed = listed.of_job(query.job.as_ref())?;
@@ -89,7 +88,7 @@ pub(crate) async fn read_variable(
     State(context): State<Context>,
     PathParam(path): PathParam<VariablePath>,
     Params(query): Params<ReadVariable>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let view = context.view(query.consistency).await?;
     let known = view
@@ -124,18 +123,19 @@ fn etag(index: u64) -> HeaderMap {
 pub(crate) async fn write_variable(
     State(context): State<Context>,
     PathParam(path): PathParam<VariablePath>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<WriteVariable>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
     WholeBody(value): WholeBody,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     if value.len() > VARIABLE_VALUE_BYTES_MAX {
         let got = value.len();
         return Err(Problem::too_large(format!(
             "variable {path} has {got} bytes; the limit is {VARIABLE_VALUE_BYTES_MAX}"
-        )));
+        ))
+        .into());
     }
     let expected = parse_precondition(query.if_index, &headers)?;
     let edit = VariableEdit::Put { value: value.to_vec(), json: query.json, lock: query.lock };
@@ -146,7 +146,7 @@ pub(crate) async fn write_variable(
         Reply::Variable { index } => {
             Ok((etag(index), Json(VariableWritten { index, warning })).into_response())
         }
-        _ => Err(Problem::internal("unexpected reply from the state machine (bug)")),
+        _ => Err(Problem::internal("unexpected reply from the state machine (bug)").into()),
     }
 }
 
@@ -159,11 +159,11 @@ pub(crate) async fn write_variable(
 pub(crate) async fn delete_variable(
     State(context): State<Context>,
     PathParam(path): PathParam<VariablePath>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<WriteVariable>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let expected = parse_precondition(query.if_index, &headers)?;
     let (edit, if_index) = (VariableEdit::Delete, expected.index);

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::api::context::{Context, blocking};
-use crate::api::error::Problem;
-use crate::api::guard::Caller;
+use crate::control::{Caller, Context, Problem, blocking};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};

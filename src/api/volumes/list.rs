@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use futures::StreamExt as _;
 use tokio::sync::Semaphore;
 
 use super::catalog::VolumeCatalog;
-use crate::api::agents::check_release;
-use crate::api::context::{Context, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::{Caller, ProjectScope};
-use crate::api::permissions::{Route, route};
 use crate::api::{files, page};
+use crate::control::agents::check_release;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{ListScope, Params};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
@@ -92,10 +91,10 @@ pub(super) async fn on_node(
 )]
 pub(crate) async fn list_volumes(
     State(context): State<Context>,
-    caller: Caller,
-    listed: ProjectScope,
+    Extension(caller): Extension<Caller>,
+    ListScope(listed): ListScope,
     Params(query): Params<ListVolumes>,
-) -> Result<Json<VolumePage>, Problem> {
+) -> Result<Json<VolumePage>, ProblemResponse> {
     let after = page::parse_request::<NodeName>(None, query.cursor.as_deref())?.after;
     let catalog = VolumeCatalog::read(&context).await?;
     let only = query.node.as_ref().map(|name| node_named(&catalog.state, name)).transpose()?;

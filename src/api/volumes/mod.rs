@@ -5,4 +5,4 @@ mod catalog;
 pub(super) mod list;
 pub(super) mod single;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[list::ROUTES, single::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[list::ROUTES, single::ROUTES];

@@ -1,19 +1,18 @@
 //! `/v1/volumes/{name}`: saves, restores and removes one volume on one node.
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use axum::{Extension, Json};
 
 use super::catalog::{VolumeCatalog, may_claim};
 use super::list::{node_named, on_node, open, unexpected};
-use crate::api::context::{self, Context};
-use crate::api::error::Problem;
-use crate::api::extract::{Params, PathParam};
 use crate::api::files;
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
 use crate::model::node::Node;
@@ -49,7 +48,7 @@ impl VolumeTarget {
         resolve: bool,
     ) -> Result<Self, Problem> {
         ClusterName::parse(NameKind::Volume, &name).map_err(Problem::invalid)?;
-        let project = context::project(project.as_deref())?;
+        let project = crate::control::project(project.as_deref())?;
         let catalog = VolumeCatalog::read(context).await?;
         let node = node_named(&catalog.state, &node)?.clone();
         let is_own =
@@ -140,16 +139,16 @@ impl VolumeTarget {
 )]
 pub(crate) async fn remove_volume(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RemoveVolume>,
-) -> Result<StatusCode, Problem> {
+) -> Result<StatusCode, ProblemResponse> {
     let named = (name, query.project, query.node);
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
     target.check_changeable()?;
     match open(&context, &target.node, target.request(VolumeAction::Remove)).await? {
         (_, Frame::Exit(_)) => Ok(StatusCode::NO_CONTENT),
-        _ => Err(unexpected()),
+        _ => Err(unexpected().into()),
     }
 }
 
@@ -161,10 +160,10 @@ pub(crate) async fn remove_volume(
 )]
 pub(crate) async fn save_volume(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<SaveVolume>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let slot = context.stream_slot(&caller)?;
     let named = (name, query.project, query.node);
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
@@ -173,7 +172,7 @@ pub(crate) async fn save_volume(
         (session, Frame::Stdout(first)) => {
             Ok(files::stream("application/gzip", first, session, slot))
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected().into()),
     }
 }
 
@@ -187,12 +186,12 @@ pub(crate) async fn save_volume(
 )]
 pub(crate) async fn restore_volume(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RestoreVolume>,
     body: Body,
-) -> Result<Json<VolumeRestored>, Problem> {
-    let project = context::project(query.project.as_deref())?;
+) -> Result<Json<VolumeRestored>, ProblemResponse> {
+    let project = crate::control::project(query.project.as_deref())?;
     caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
     let _slot = context.stream_slot(&caller)?;
     let target =
@@ -206,10 +205,11 @@ pub(crate) async fn restore_volume(
         return Err(Problem::conflict(format!(
             "volume {name} has a driver or driver_opts, so that its contents can't be replaced; \
              unpack the file with tar where its data is"
-        )));
+        ))
+        .into());
     }
     let opened = open(&context, &target.node, target.request(VolumeAction::Restore)).await?;
-    let (session, Frame::Opened(_)) = opened else { return Err(unexpected()) };
+    let (session, Frame::Opened(_)) = opened else { return Err(unexpected().into()) };
     let (node, warning) = (target.node.name.to_string(), target.placement_warning());
     // It has a copy of the state, and an upload can take hours.
     drop(target);

@@ -2,25 +2,24 @@
 
 use std::io::{self, Write};
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::rows::propose_chunks;
 use super::view::{self, number};
-use crate::api::context::{Context, INDEX_HEADER, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::{
+use crate::api::page;
+use crate::api::streamed_body::from_writer;
+use crate::consensus::View;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{
     IdempotencyKey, JsonBody, NoIdempotencyKey, NoParams, Params, PathParam, media_type,
     unsupported_media_type,
 };
-use crate::api::guard::Caller;
-use crate::api::page;
-use crate::api::permissions::{Route, route};
-use crate::api::streamed_body::from_writer;
-use crate::consensus::View;
+use crate::http::reply::{INDEX_HEADER, Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jute::file::{AclRow, SessionRow};
 use crate::model::time::Millis;
 use crate::state::Command;
@@ -50,7 +49,7 @@ const BYTES: &str = "application/octet-stream";
 pub(crate) async fn list_zk_imports(
     State(context): State<Context>,
     Params(query): Params<List>,
-) -> Result<Indexed<Page<ZkImportRow>>, Problem> {
+) -> Result<Indexed<Page<ZkImportRow>>, ProblemResponse> {
     let ask: page::PageRequest<String> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let rows = view
@@ -71,7 +70,7 @@ pub(crate) async fn read_zk_import(
     State(context): State<Context>,
     PathParam(name): PathParam<String>,
     Params(query): Params<Read>,
-) -> Result<Indexed<ZkImportRow>, Problem> {
+) -> Result<Indexed<ZkImportRow>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let import = view.state.zk_import(&name).ok_or_else(|| Problem::not_found("import", &name))?;
     Ok(Indexed(view.applied_index, import_row(&context, &name, import, &view)))
@@ -102,12 +101,12 @@ pub(crate) fn is_active(import: &ZkImport) -> bool {
 )]
 pub(crate) async fn step_zk_import(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(step): JsonBody<ZkStep>,
-) -> Result<Json<ZkImportRow>, Problem> {
+) -> Result<Json<ZkImportRow>, ProblemResponse> {
     let step = step_of(step)?;
     let merged = match &step {
         ZkImportStep::Merge { at, only, existing, .. } => {
@@ -222,14 +221,14 @@ pub(crate) async fn add_zk_rows(
     NoIdempotencyKey: NoIdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<ZkImportRow>, Problem> {
+) -> Result<Json<ZkImportRow>, ProblemResponse> {
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
     }
     let pipe = ChunkUploader::new(context.consensus.clone(), &name, query.generation, query.from);
     propose_chunks(body, pipe).await?;
-    row(&context, &name, Some(query.generation)).await
+    Ok(row(&context, &name, Some(query.generation)).await?)
 }
 
 /// Applies transactions of the source to the copy, in order, each prefixed with its length in 4
@@ -242,28 +241,28 @@ pub(crate) async fn add_zk_rows(
 )]
 pub(crate) async fn add_zk_transactions(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     Params(query): Params<ZkTransactionsQuery>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<ZkImportRow>, Problem> {
+) -> Result<Json<ZkImportRow>, ProblemResponse> {
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
     }
     let after = number("?after=", &query.after)?;
     let generation = query.generation;
     let bytes = super::rows::read_body(body).await?;
-    apply_step(
+    Ok(apply_step(
         &context,
         &caller,
         key,
         &name,
         ZkImportStep::Transactions { generation, after, bytes },
     )
-    .await
+    .await?)
 }
 
 /// Exports the znodes of an import as a ZooKeeper snapshot file. After a rollback it contains all
@@ -275,10 +274,10 @@ pub(crate) async fn add_zk_transactions(
 )]
 pub(crate) async fn read_zk_import_snapshot(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<Read>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let import =
         view.state.zk_import(&name).cloned().ok_or_else(|| Problem::not_found("import", &name))?;
@@ -290,7 +289,8 @@ pub(crate) async fn read_zk_import_snapshot(
             format!(
                 "import {name} can't be exported: it is still changing, or already serves clients"
             ),
-        ));
+        )
+        .into());
     }
     let slot = (context.stream_slot(&caller)?, context.work.download().await?);
     let index = view.applied_index;

@@ -17,7 +17,7 @@ pub(super) mod watch;
 pub(super) use self::gauges::export_gauges;
 pub use self::settings::zk_settings;
 
-pub(crate) const RESOURCES: crate::permissions::Resources = &[
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[
     imports::ROUTES,
     nodes::ROUTES,
     sessions::ROUTES,

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
 use super::view::{self, hex, readable_path, writable_path};
-use crate::api::context::{Context, INDEX_HEADER, Indexed};
-use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, WholeBody, idempotency_key_refusal};
-use crate::api::guard::Caller;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{IdempotencyKey, Params, WholeBody, idempotency_key_refusal};
+use crate::http::reply::{INDEX_HEADER, Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jute::op::{ErrorCode, Op};
 use crate::jute::reply::{CreateReply, StatReply};
 use crate::jute::request::{CreateRequest, SetDataRequest, VersionRequest};
@@ -44,7 +43,7 @@ pub(crate) async fn read_zk_node(
     State(context): State<Context>,
     Params(query): Params<ReadZkNode>,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let path = readable_path(query.path)?;
     let view = context.view(query.consistency).await?;
     let tree = view.state.zk();
@@ -72,13 +71,13 @@ pub(crate) async fn read_zk_node(
 pub(crate) async fn list_zk_children(
     State(context): State<Context>,
     Params(query): Params<ListZkChildren>,
-) -> Result<Indexed<Page<ZkChild>>, Problem> {
+) -> Result<Indexed<Page<ZkChild>>, ProblemResponse> {
     let path = readable_path(query.path)?;
     let ask: page::PageRequest<String> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let tree = view.state.zk();
     if tree.get(&path).is_none() {
-        return Err(Problem::not_found("znode", &path));
+        return Err(Problem::not_found("znode", &path).into());
     }
     let rows = tree.children_after(&path, ask.after.as_deref()).map(|(name, path, node)| {
         let row = ZkChild { name: name.to_owned(), path: path.to_string(), stat: view::stat(node) };
@@ -95,14 +94,14 @@ pub(crate) async fn list_zk_children(
 )]
 pub(crate) async fn write_zk_node(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<WriteZkNode>,
     IdempotencyKey(key): IdempotencyKey,
     WholeBody(data): WholeBody,
-) -> Result<Json<ZkWritten>, Problem> {
+) -> Result<Json<ZkWritten>, ProblemResponse> {
     let path = writable_path(query.path)?;
     if query.create && query.version.is_some() {
-        return Err(Problem::bad_request("?create= and ?version= can't be combined"));
+        return Err(Problem::bad_request("?create= and ?version= can't be combined").into());
     }
     if query.create {
         let acl = vec![Acl::open()];
@@ -118,7 +117,9 @@ pub(crate) async fn write_zk_node(
             }
             Err(ErrorCode::NodeExists) => {}
             // The parent is missing.
-            Err(code) => return Err(refused(code, path::split(&path).map_or("/", |(up, _)| up))),
+            Err(code) => {
+                return Err(refused(code, path::split(&path).map_or("/", |(up, _)| up)).into());
+            }
         }
     }
     let version = query.version.unwrap_or(-1);
@@ -139,10 +140,10 @@ pub(crate) async fn write_zk_node(
 )]
 pub(crate) async fn remove_zk_node(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<RemoveZkNode>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<ZkRemoved>, Problem> {
+) -> Result<Json<ZkRemoved>, ProblemResponse> {
     let top = readable_path(Some(query.path))?;
     let version = query.version.unwrap_or(-1);
     if !query.recursive {
@@ -153,7 +154,7 @@ pub(crate) async fn remove_zk_node(
         return Ok(Json(ZkRemoved { nodes: 1 }));
     }
     if key.is_some() {
-        return Err(idempotency_key_refusal());
+        return Err(idempotency_key_refusal().into());
     }
     let mut nodes = 0;
     loop {
@@ -161,12 +162,12 @@ pub(crate) async fn remove_zk_node(
         let tree = view.state.zk();
         let Some(node) = tree.get(&top) else {
             return match nodes {
-                0 => Err(Problem::not_found("znode", &top)),
+                0 => Err(Problem::not_found("znode", &top).into()),
                 nodes => Ok(Json(ZkRemoved { nodes })),
             };
         };
         if query.version.is_some_and(|version| version != node.stat().version) {
-            return Err(refused(ErrorCode::BadVersion, &top));
+            return Err(refused(ErrorCode::BadVersion, &top).into());
         }
         let of_system = |path: &str| path == "/" || path::is_within(path, "/zookeeper");
         let mut paths: Vec<Arc<str>> = tree
@@ -190,7 +191,7 @@ pub(crate) async fn remove_zk_node(
                     Ok(()) => nodes += 1,
                     // Another client has deleted it or created a child: the next round looks again.
                     Err(ErrorCode::NoNode | ErrorCode::NotEmpty) => {}
-                    Err(code) => return Err(refused(code, path)),
+                    Err(code) => return Err(refused(code, path).into()),
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use futures::StreamExt;
 
-use crate::api::error::Problem;
+use crate::control::Problem;
 use crate::limits::{API_BODY_TIMEOUT_MS, ZK_CHUNK_BYTES_MAX};
 use crate::migrate::zookeeper::chunks::RowChunk;
 use crate::zkserver::import::uploader::ChunkUploader;

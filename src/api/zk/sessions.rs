@@ -1,16 +1,15 @@
 //! `/v1/zk/sessions`: lists the sessions of ZooKeeper's clients, and ends one.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::view::{self, number};
-use crate::api::context::{Context, Indexed};
-use crate::api::error::Problem;
-use crate::api::extract::{NoIdempotencyKey, NoParams, Params, PathParam};
-use crate::api::guard::Caller;
 use crate::api::page;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{NoIdempotencyKey, NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jute::op::ErrorCode;
 use crate::state::znodes::{ZkBatch, ZkRequest};
 use crate::state::{Command, Reply};
@@ -31,7 +30,7 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(crate) async fn list_zk_sessions(
     State(context): State<Context>,
     Params(query): Params<ListZkSessions>,
-) -> Result<Indexed<Page<ZkSession>>, Problem> {
+) -> Result<Indexed<Page<ZkSession>>, ProblemResponse> {
     let ask: page::PageRequest<(bool, i64)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
@@ -54,11 +53,11 @@ pub(crate) async fn list_zk_sessions(
 )]
 pub(crate) async fn end_zk_session(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     PathParam(text): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
-) -> Result<Json<ZkSession>, Problem> {
+) -> Result<Json<ZkSession>, ProblemResponse> {
     let id = number("the session's ID", &text)?;
     let view = context.newest().await?;
     let tree = view.state.zk();
@@ -72,7 +71,7 @@ pub(crate) async fn end_zk_session(
         _ => None,
     };
     let conflict = |why: &str| {
-        Err(Problem::new(StatusCode::CONFLICT, "conflict", format!("session {text} {why}")))
+        Err(Problem::new(StatusCode::CONFLICT, "conflict", format!("session {text} {why}")).into())
     };
     match code {
         Some(ErrorCode::Ok) => {
@@ -81,7 +80,7 @@ pub(crate) async fn end_zk_session(
             let state = "ended".to_owned();
             Ok(Json(ZkSession { state, time_left_ms: None, ephemeral_paths, ..row }))
         }
-        Some(ErrorCode::SessionExpired) => Err(Problem::not_found("session", &text)),
+        Some(ErrorCode::SessionExpired) => Err(Problem::not_found("session", &text).into()),
         Some(ErrorCode::SessionMoved) => {
             conflict("has just reconnected; send the request again to end it all the same")
         }

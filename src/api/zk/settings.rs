@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::State;
 
-use crate::api::context::{Context, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::{NoParams, Params, PathParam};
-use crate::api::permissions::{Route, route};
 use crate::consensus::MemberStatus;
+use crate::control::{Context, Problem, blocking};
+use crate::http::extract::{NoParams, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::jute::op::EphemeralOwner;
 use crate::jute::path;
 use crate::limits::ZK_LISTED_IDENTITIES_MAX;
@@ -67,7 +67,7 @@ fn settings(config: &Config) -> ZkSettings {
 pub(crate) async fn list_zk_servers(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<ZkServers>, Problem> {
+) -> Result<Json<ZkServers>, ProblemResponse> {
     context.check_joined()?;
     let row = |MemberStatus { server, reachable, zk, .. }| ZkServer {
         name: server.name.to_string(),
@@ -90,7 +90,7 @@ pub(crate) async fn read_zk_import_source(
     State(context): State<Context>,
     PathParam(name): PathParam<String>,
     Params(query): Params<Read>,
-) -> Result<Indexed<ZkSource>, Problem> {
+) -> Result<Indexed<ZkSource>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let import =
         view.state.zk_import(&name).cloned().ok_or_else(|| Problem::not_found("import", &name))?;

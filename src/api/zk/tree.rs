@@ -1,16 +1,16 @@
 //! `/v1/zk/tree`, `/v1/zk/dump` and `/v1/zk/summary`: reads many znodes at once.
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use super::view::{self, readable_path};
-use crate::api::context::{Context, INDEX_HEADER, Indexed, blocking};
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::from_writer;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::Params;
+use crate::http::reply::{INDEX_HEADER, Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
 use crate::limits::{ZK_TREE_ROWS, ZK_TREE_ROWS_MAX};
 use crate::state::znodes::ZnodeTree;
 use crate::view::query::{DumpZk, Read, ReadZkTree};
@@ -30,7 +30,7 @@ pub(crate) const ROUTES: &[Route] = &[
 pub(crate) async fn read_zk_summary(
     State(context): State<Context>,
     Params(query): Params<Read>,
-) -> Result<Indexed<ZkSummary>, Problem> {
+) -> Result<Indexed<ZkSummary>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     Ok(Indexed(view.applied_index, view::summary(view.state.zk())))
 }
@@ -43,18 +43,19 @@ pub(crate) async fn read_zk_summary(
 pub(crate) async fn read_zk_tree(
     State(context): State<Context>,
     Params(query): Params<ReadZkTree>,
-) -> Result<Indexed<ZkTree>, Problem> {
+) -> Result<Indexed<ZkTree>, ProblemResponse> {
     let top = readable_path(query.path)?;
     let limit = query.limit.unwrap_or(ZK_TREE_ROWS);
     if !(1..=ZK_TREE_ROWS_MAX).contains(&limit) {
         return Err(Problem::bad_request(format!(
             "?limit={limit} is out of range; must be 1 to {ZK_TREE_ROWS_MAX}"
-        )));
+        ))
+        .into());
     }
     let depth = query.depth.unwrap_or(u32::MAX);
     let view = context.view(query.consistency).await?;
     if view.state.zk().get(&top).is_none() {
-        return Err(Problem::not_found("znode", &top));
+        return Err(Problem::not_found("znode", &top).into());
     }
     let index = view.applied_index;
     let tree = blocking(&context, move || upper_part(view.state.zk(), &top, depth, limit)).await?;
@@ -110,13 +111,13 @@ fn upper_part(tree: &ZnodeTree, top: &str, depth: u32, limit: usize) -> ZkTree {
 )]
 pub(crate) async fn dump_zk(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<DumpZk>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let top = readable_path(query.path)?;
     let view = context.view(query.consistency).await?;
     if view.state.zk().get(&top).is_none() {
-        return Err(Problem::not_found("znode", &top));
+        return Err(Problem::not_found("znode", &top).into());
     }
     let slot = (context.stream_slot(&caller)?, context.work.download().await?);
     let index = view.applied_index;

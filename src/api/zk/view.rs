@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::api::error::Problem;
+use crate::control::Problem;
 use crate::jute::Acl;
 use crate::jute::op::{
     EphemeralOwner, PERM_ADMIN, PERM_CREATE, PERM_DELETE, PERM_READ, PERM_WRITE,

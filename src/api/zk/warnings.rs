@@ -1,13 +1,12 @@
 //! `/v1/zk/warnings`: the warnings about ZooKeeper's clients in `orch status` and the console.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 
 use super::view;
-use crate::api::context::Context;
-use crate::api::extract::{NoParams, Params};
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
+use crate::control::{Caller, Context};
+use crate::http::extract::{NoParams, Params};
+use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Timestamp;
 use crate::state;
@@ -28,7 +27,7 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(crate) async fn list_zk_warnings(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(NoParams {}): Params<NoParams>,
 ) -> Json<Page<ZkWarning>> {
     let state = context.consensus.views().borrow().state.clone();

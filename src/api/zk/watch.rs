@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{Response, sse};
@@ -12,13 +13,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::view::{hex, readable_path};
-use crate::api::context::{Context, StreamSlot};
-use crate::api::error::Problem;
-use crate::api::extract::Params;
-use crate::api::guard::Caller;
-use crate::api::permissions::{Route, route};
-use crate::api::sse::{Resumable, event, stream};
 use crate::consensus::View;
+use crate::control::{Caller, Context, Problem, StreamSlot};
+use crate::http::extract::Params;
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
+use crate::http::sse::{Resumable, event, stream};
 use crate::jute::path;
 use crate::limits::{EVENT_QUEUE_MAX, ZK_CHANGES_KEPT};
 use crate::state::znodes::{ZnodeChangeKind, ZnodeTree};
@@ -36,10 +36,10 @@ pub(crate) const ROUTES: &[Route] = &[route!(watch_zk, Read, Znode, Cluster)];
 )]
 pub(crate) async fn watch_zk(
     State(context): State<Context>,
-    caller: Caller,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<WatchZk>,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemResponse> {
     let path = readable_path(query.path)?;
     let resumed = match headers.get("last-event-id") {
         None => query.since,
@@ -54,7 +54,7 @@ pub(crate) async fn watch_zk(
     let tree = view.state.zk();
     let seen = resumed.unwrap_or_else(|| tree.change_count());
     if tree.changes_since(seen).is_none() {
-        return Err(gone(tree, seen));
+        return Err(gone(tree, seen).into());
     }
     let reader = ZnodeChangeReader {
         views: context.consensus.views(),

@@ -22,9 +22,11 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use orch::api::{Agents, Context, ContextParts, router};
+use orch::api::router;
 use orch::clock::SystemClock;
 use orch::consensus::{Config, Consensus, Tuning};
+use orch::control::agents::Agents;
+use orch::control::{Context, ContextParts};
 use orch::env::Env;
 use orch::model::allocation::{AllocReport, AllocStatus, Health};
 use orch::model::name::NodeName;
@@ -126,7 +128,7 @@ impl TestApi {
         let vault = orch::server::secrets::vault::Vault::new(consensus, keys.into());
         let parts = ContextParts::new(vault, shared, topics, metrics, SystemClock::shared());
         let context = Context::from(parts);
-        let router = router(context.clone());
+        let router = router(context.clone(), None);
         Self { context, router, sessions, agents, _directory: directory }
     }
 
@@ -244,7 +246,7 @@ impl TestApi {
     async fn serve(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        tokio::spawn(orch::api::serve(Box::new(listener), self.context.clone()));
+        tokio::spawn(orch::api::start(Box::new(listener), self.context.clone(), None));
         address
     }
 }

@@ -39,7 +39,7 @@ fn make(name: &str) -> String {
             table(["name", "type", "is"], &rows.collect::<Vec<_>>())
         }
         "errors" => {
-            let kinds = orch::api::PROBLEMS.iter().map(|(code, status, title)| {
+            let kinds = orch::control::PROBLEMS.iter().map(|(code, status, title)| {
                 [format!("`{code}`"), status.to_string(), (*title).to_owned()]
             });
             table(["code", "status", "meaning"], &kinds.collect::<Vec<_>>())

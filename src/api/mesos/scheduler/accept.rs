@@ -10,11 +10,9 @@ use serde_json::json;
 
 use super::Scheduler;
 use super::subscriptions::Subscription;
-use crate::api::admission;
-use crate::api::admission::{AdmittedJob, MissingSecret};
-use crate::api::error::Problem;
-use crate::api::guard::Caller;
 use crate::api::mesos::listener::audit_denial;
+use crate::control::admission::{AdmittedJob, MissingSecret};
+use crate::control::{Caller, Problem, admission};
 use crate::limits::LAUNCH_TASKS_MAX;
 use crate::model::framework::OfferId;
 use crate::model::name::NodeName;

@@ -13,21 +13,18 @@ use futures::StreamExt as _;
 use orch_mesos::call::{self, CallKind};
 use orch_mesos::event;
 use orch_mesos::status::{TaskState, TaskStatus};
-use serde_json::{Value, json};
 
 use super::Scheduler;
 use super::stream::EventSender;
 use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
 use super::updates::final_uuid;
-use crate::api::admission::AdmittedJob;
-use crate::api::audit::details::AuditDetails;
-use crate::api::error::Problem;
-use crate::api::extract::{body_within, media_type};
-use crate::api::guard::Caller;
 use crate::api::mesos::discovery::no_leader;
 use crate::api::mesos::listener::{MesosListener, as_subscriber, error_response, require_token};
-use crate::api::revocation::TrackedConnection;
-use crate::api::serve::ConnectionOwner;
+use crate::control::admission::AdmittedJob;
+use crate::control::revocation::TrackedConnection;
+use crate::control::{Caller, Problem};
+use crate::http::extract::{body_within, media_type};
+use crate::http::listener::ConnectionOwner;
 use crate::limits::{MESOS_CALL_BYTES_MAX, MESOS_STREAMS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::framework::FrameworkInfo;
@@ -361,20 +358,4 @@ fn authorize(caller: &Caller, info: &FrameworkInfo) -> Result<ProjectName, Probl
     };
     caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
     Ok(project)
-}
-
-impl AuditDetails for FrameworkChange {
-    fn audit_details(&self) -> Value {
-        match self {
-            Self::Subscribe { id, project, info } => {
-                json!({ "call": "SUBSCRIBE", "framework": info.name, "id": id, "project": project })
-            }
-            Self::Teardown { job, .. } => json!({ "call": "TEARDOWN", "job": job.to_string() }),
-            Self::Launch { job, .. } => json!({ "call": "ACCEPT", "job": job.to_string() }),
-            Self::Kill { job, task, .. } => {
-                json!({ "call": "KILL", "job": job.to_string(), "task": task })
-            }
-            Self::Disconnect { .. } | Self::Acknowledge { .. } => Value::Null,
-        }
-    }
 }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use self::subscriptions::Subscriptions;
-use crate::api::context::Context;
+use crate::control::Context;
 use crate::model::framework::Offer;
 use crate::state::State;
 

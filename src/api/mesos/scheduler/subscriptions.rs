@@ -9,8 +9,8 @@ use orch_mesos::status::TaskStatus;
 
 use super::stream::{EventSender, StreamEnd};
 use super::updates::UpdateQueue;
-use crate::api::guard::Caller;
-use crate::api::revocation::TrackedConnection;
+use crate::control::Caller;
+use crate::control::revocation::TrackedConnection;
 use crate::model::framework::Framework;
 use crate::model::name::JobId;
 use crate::model::node::NodeState;

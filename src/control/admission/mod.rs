@@ -1,0 +1,16 @@
+//! Admission: what a change of a job is checked for before it is proposed, whichever protocol it
+//! comes by. Start at `jobs`.
+
+mod jobs;
+mod partial;
+mod permissions;
+pub mod schema;
+
+pub use self::jobs::{
+    AdmittedJob, MissingSecret, admit, admit_one, check_exists, check_password_file,
+    is_new_definition, require_admitted, scan,
+};
+pub use self::permissions::{
+    allow_existing, check_command, check_identity, check_jobs, check_readers, check_readers_in,
+    check_rollback, check_template,
+};

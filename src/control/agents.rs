@@ -1,0 +1,67 @@
+//! The API's interface to agents; in production the `server` module implements it.
+
+use std::fmt;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::StatusCode;
+
+use crate::control::Problem;
+use crate::model::name::NodeName;
+use crate::model::node::Node;
+use crate::rpc::v1::SessionRequest;
+use crate::server::{AgentUsage, ServerHandle, SessionChannels, SessionError};
+
+/// Reaches agents from any server.
+pub trait Agents: Send + Sync + fmt::Debug {
+    /// Opens a session (logs, exec) with the agent of the node that the request names.
+    fn open_session(
+        &self,
+        request: SessionRequest,
+    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>>;
+
+    /// The last measurements and heartbeats of one node or of all; none if the leader does not
+    /// respond in time.
+    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>>;
+}
+
+impl Agents for ServerHandle {
+    fn open_session(
+        &self,
+        request: SessionRequest,
+    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>> {
+        ServerHandle::open_session(self, request).boxed()
+    }
+
+    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>> {
+        ServerHandle::usage(self, node).boxed()
+    }
+}
+
+/// Refuses a kind of session that came with release 0.3 for an older agent, which would refuse it
+/// without naming the remedy.
+pub fn check_release(node: &Node, what: &str) -> Result<(), Problem> {
+    let (name, version) = (&node.name, &node.version);
+    if ["0.1.", "0.2."].iter().any(|release| version.starts_with(release)) {
+        let why = format!("the agent of {name} ({version}) does not support {what}; upgrade it");
+        return Err(Problem::from_agent("refused", why));
+    }
+    Ok(())
+}
+
+impl From<SessionError> for Problem {
+    fn from(error: SessionError) -> Self {
+        let detail = error.to_string();
+        match error {
+            SessionError::Invalid(_) => Self::invalid(detail),
+            SessionError::NotFound(_) => Self::new(StatusCode::NOT_FOUND, "not_found", detail),
+            SessionError::NotConnected { .. } | SessionError::TooSlow { .. } => {
+                Self::unavailable("agent_unreachable", detail)
+            }
+            SessionError::TooMany { .. } | SessionError::Busy => {
+                Self::unavailable("too_many_streams", detail)
+            }
+            SessionError::Unavailable(_) => Self::unavailable("no_leader", detail),
+        }
+    }
+}

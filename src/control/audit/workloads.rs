@@ -1,0 +1,133 @@
+//! The audit details of changes of scaling, deployments, budgets, sources, frameworks, pools and
+//! networks.
+
+use serde_json::{Value, json};
+
+use crate::control::audit::details::{AuditDetails, flag, with};
+use crate::model::name::JobId;
+use crate::model::pool::PoolProvider;
+use crate::state::autoscale::{ScalingAction, ScalingChange};
+use crate::state::budgets::{BudgetChange, BudgetPatch};
+use crate::state::checks::StepChange;
+use crate::state::frameworks::FrameworkChange;
+use crate::state::mesos_masters::MesosMasterChange;
+use crate::state::networks::NetworkChange;
+use crate::state::pools::PoolChange;
+use crate::state::sources::{SourceAction, SourceChange};
+use crate::view::preview::PreviewSettings;
+
+impl AuditDetails for StepChange {
+    /// No request proposes it.
+    fn audit_details(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
+}
+
+impl AuditDetails for ScalingChange {
+    fn audit_details(&self) -> serde_json::Value {
+        match &self.action {
+            ScalingAction::Pin { replicas, duration } => {
+                json!({ "replicas": replicas, "for": duration.to_string() })
+            }
+            ScalingAction::Decide { .. } | ScalingAction::Unpin => serde_json::Value::Null,
+        }
+    }
+}
+
+impl AuditDetails for MesosMasterChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            // No request proposes them.
+            Self::SetAddress(..) | Self::SetZnode(_) => Value::Null,
+        }
+    }
+}
+
+impl AuditDetails for FrameworkChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Subscribe { id, project, info } => {
+                json!({ "call": "SUBSCRIBE", "framework": info.name, "id": id, "project": project })
+            }
+            Self::Teardown { job, .. } => json!({ "call": "TEARDOWN", "job": job.to_string() }),
+            Self::Launch { job, .. } => json!({ "call": "ACCEPT", "job": job.to_string() }),
+            Self::Kill { job, task, .. } => {
+                json!({ "call": "KILL", "job": job.to_string(), "task": task })
+            }
+            Self::Disconnect { .. } | Self::Acknowledge { .. } => Value::Null,
+        }
+    }
+}
+
+impl AuditDetails for NetworkChange {
+    /// No request proposes it.
+    fn audit_details(&self) -> Value {
+        Value::Null
+    }
+}
+
+impl AuditDetails for PoolChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Put(spec) => json!({
+                "pool": spec.name,
+                "class": spec.class,
+                "min": spec.min,
+                "max": spec.max,
+                "provider": if let PoolProvider::Job(id) = &spec.provider { id.to_string() } else { "webhook".to_owned() },
+            }),
+            Self::Remove(name) => json!({ "pool": name }),
+            Self::Decide(..) | Self::Record(..) | Self::Reseal(..) => Value::Null,
+        }
+    }
+}
+
+impl AuditDetails for BudgetChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Set(project, BudgetPatch { limits, period, warn, waits }) => {
+                let limits = limits.iter().map(|(name, limit)| match limit {
+                    Some(limit) => format!("{name}={limit}"),
+                    None => format!("{name}=none"),
+                });
+                let limits = limits.collect::<Vec<_>>().join(",");
+                json!({ "project": project, "budget": limits, "period": period, "warn": warn, "waits": waits })
+            }
+            Self::Raise { run, step, limits, .. } => {
+                let (JobId { project, name }, limits) = (&run.job, limits.to_string());
+                json!({ "project": project, "job": name, "run": run.number, "step": step, "budget": limits })
+            }
+            Self::Check => Value::Null,
+        }
+    }
+}
+
+impl AuditDetails for SourceChange {
+    fn audit_details(&self) -> Value {
+        let more = match &self.action {
+            SourceAction::Put(spec) => json!({
+                "git": spec.url, "ref": spec.reference, "path": spec.path,
+                "prune": flag(spec.prune), "manual": flag(spec.manual), "local": flag(spec.local),
+                "credentials": spec.credentials, "notify": spec.notify,
+                "previews": spec.previews.as_ref().map(PreviewSettings::from),
+                "signed": spec.signed_by.is_some(),
+                "after": spec.after.as_ref().map(ToString::to_string),
+            }),
+            SourceAction::Suspend { duration, .. } => {
+                json!({ "for": duration.map(|time| time.to_string()) })
+            }
+            SourceAction::Request(request) => {
+                json!({ "commit": request.commit, "prune": flag(request.prune) })
+            }
+            SourceAction::Rollback { to, .. } => json!({ "to": to }),
+            SourceAction::Remove
+            | SourceAction::Resume
+            | SourceAction::Hook(_)
+            | SourceAction::Reseal(..)
+            | SourceAction::Poll
+            | SourceAction::Reported(..)
+            | SourceAction::Step(..) => Value::Null,
+        };
+        with(json!({ "project": self.id.project, "source": self.id.name }), more)
+    }
+}

@@ -1,0 +1,321 @@
+//! Context shared by all protocols: state, agents, metrics, and the limit on open streams.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use http::StatusCode;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use crate::AuditLog;
+use crate::auth::signer::Signer;
+use crate::clock::SharedClock;
+use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError, ReadError, View};
+use crate::control::admission::AdmittedJob;
+use crate::control::agents::Agents;
+use crate::control::caller::https_required;
+use crate::control::gauges::GaugeSources;
+use crate::control::rate_limit::RatePermit;
+use crate::control::trace::CommitSpan;
+use crate::control::work_queues::WorkQueues;
+use crate::control::{ApiRateLimiter, Caller, Problem, admission, audit};
+use crate::env::opaque::Opaque;
+use crate::limits::API_STREAMS_MAX;
+use crate::model::certificate::AcmeConfig;
+use crate::model::name::ProjectName;
+use crate::observe::metrics::Metrics;
+use crate::server::issuers::Issuers;
+use crate::server::secrets::vault::Vault;
+use crate::server::topics::Broker;
+use crate::server::{ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer};
+use crate::state::access::AccessChange;
+use crate::state::{Command, Request};
+use crate::view::query::ConsistencyChoice;
+
+/// How a secure server protects its API.
+pub struct ApiSecurity {
+    /// For TLS connections.
+    pub acceptor: TlsAcceptor,
+    /// Like `acceptor`, but requests a client certificate.
+    pub client_cert_acceptor: TlsAcceptor,
+    /// The host names and addresses in the server's certificate.
+    pub names: Vec<String>,
+    /// Accept requests without TLS, and without a token, while a cluster becomes secure.
+    pub accept_insecure: bool,
+    /// Signs the certificates of members.
+    pub signer: Arc<Signer>,
+}
+
+impl std::fmt::Debug for ApiSecurity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Security").field("names", &self.names).finish_non_exhaustive()
+    }
+}
+
+/// Context shared by all protocols; clones refer to the same one.
+#[derive(Debug, Clone)]
+pub struct Context(Opaque<ContextParts>);
+
+impl Deref for Context {
+    type Target = ContextParts;
+    fn deref(&self) -> &ContextParts {
+        &self.0
+    }
+}
+
+impl From<ContextParts> for Context {
+    fn from(parts: ContextParts) -> Self {
+        Self(Opaque::new(parts))
+    }
+}
+
+/// The contents of a [`Context`].
+#[derive(Debug)]
+pub struct ContextParts {
+    /// Reads and changes the state.
+    pub consensus: Consensus,
+    /// Reaches agents.
+    pub agents: Arc<dyn Agents>,
+    /// Publishes and consumes messages.
+    pub topics: Broker,
+    /// Connects offers to Mesos frameworks with the planning loop.
+    pub offers: OfferExchange,
+    /// The metrics store; none if this server keeps no measurements.
+    pub history: Option<MetricsStore>,
+    /// The artifacts of steps; none if this server keeps none.
+    pub files: Option<ArtifactStore>,
+    /// Recent status reports of proxies.
+    pub proxies: ProxyReports,
+    /// This server's ACME settings; none if it orders no certificates.
+    pub acme: Option<Arc<AcmeConfig>>,
+    /// Exported at `/metrics`.
+    pub metrics: Metrics,
+    /// Update gauges of `metrics` on each scrape.
+    pub gauges: GaugeSources,
+    /// The current time, for plans.
+    pub clock: SharedClock,
+    /// Cancelled when the server stops; ends all streams.
+    pub stop: CancellationToken,
+    /// The API listens on loopback only.
+    pub on_loopback: bool,
+    /// Certificates and tokens; none with `--insecure` and in `orch dev`.
+    pub security: Option<Arc<ApiSecurity>>,
+    /// Records requests; none without `security`.
+    pub audit: Option<AuditLog>,
+    /// Seals and opens secrets.
+    pub vault: Vault,
+    /// Rate limits of callers and addresses.
+    pub rates: ApiRateLimiter,
+    /// Takes spans; none without `--otlp-endpoint`.
+    pub tracer: Option<Tracer>,
+    pub issuers: Issuers,
+    pub work: WorkQueues,
+    /// Limits the open streams.
+    pub streams: Arc<Semaphore>,
+}
+
+impl ContextParts {
+    /// Without certificates, audit log and limits.
+    pub fn new(
+        vault: Vault,
+        agents: Arc<dyn Agents>,
+        topics: Broker,
+        metrics: Metrics,
+        clock: SharedClock,
+    ) -> Self {
+        let streams = Arc::new(Semaphore::new(API_STREAMS_MAX));
+        Self {
+            consensus: vault.consensus().clone(),
+            work: WorkQueues::new(vault.consensus().env().offload),
+            issuers: Issuers::new(vault.consensus().env().egress.clone()),
+            vault,
+            rates: ApiRateLimiter::default(),
+            tracer: None,
+            agents,
+            topics,
+            acme: None,
+            offers: OfferExchange::default(),
+            history: None,
+            files: None,
+            proxies: ProxyReports::default(),
+            metrics,
+            gauges: GaugeSources::default(),
+            clock,
+            stop: CancellationToken::new(),
+            on_loopback: false,
+            security: None,
+            audit: None,
+            streams,
+        }
+    }
+}
+
+impl Context {
+    /// A view of the state with the requested consistency.
+    pub async fn view(&self, consistency: ConsistencyChoice) -> Result<View, Problem> {
+        let consistency = match consistency {
+            ConsistencyChoice::Linearizable => Consistency::Linearizable,
+            ConsistencyChoice::Stale => {
+                self.check_joined()?;
+                Consistency::Stale
+            }
+        };
+        Ok(self.consensus.read(consistency).await?)
+    }
+
+    /// Refuses reads while this server is joining: its empty state would be mistaken for an empty
+    /// cluster.
+    pub fn check_joined(&self) -> Result<(), Problem> {
+        if self.consensus.server_addrs().is_empty() {
+            let detail = "this server has not joined its cluster yet; ask another server";
+            return Err(Problem::unavailable("no_leader", detail));
+        }
+        Ok(())
+    }
+
+    /// The newest state, for requests that can't use a stale read.
+    pub async fn newest(&self) -> Result<View, Problem> {
+        self.consensus.read(Consistency::Linearizable).await.map_err(|error| match error {
+            ReadError::NoLeader(_) => Problem::unavailable("no_leader", error.to_string()),
+            ReadError::Stopping(_) => error.into(),
+        })
+    }
+
+    /// Proposes a command for a caller, adds it to the row of its request, and waits until it is applied.
+    pub async fn propose(
+        &self,
+        caller: &Caller,
+        idempotency_key: Option<String>,
+        command: Command,
+    ) -> Result<CommittedReply, Problem> {
+        self.propose_jobs(caller, idempotency_key, command, &[]).await
+    }
+
+    /// Like [`Self::propose`], for a command with jobs: each has to be one of `admitted`.
+    pub async fn propose_jobs(
+        &self,
+        caller: &Caller,
+        idempotency_key: Option<String>,
+        command: Command,
+        admitted: &[AdmittedJob],
+    ) -> Result<CommittedReply, Problem> {
+        admission::require_admitted(&command, admitted)?;
+        let jobs = audit::record_proposal(&caller.audit, &command);
+        if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
+            admission::scan(self, spec).await?;
+        }
+        let request = match idempotency_key {
+            Some(key) => Request::idempotent(key, command)
+                .map_err(|error| ProposeError::TooLarge(error.to_string()))?,
+            None => command.into(),
+        };
+        let mut state = self.consensus.views().borrow().state.clone();
+        if request.command.format() > state.format() {
+            // After a restart, this server may not have applied the cluster's format yet.
+            state = self.newest().await?.state;
+        }
+        let mut request = if state.needs_bounds_check(&request.command) {
+            let state = self.newest().await?.state;
+            blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
+        } else {
+            request
+        };
+        if !state.sources().is_empty() && request.command.may_cause_drift() {
+            request.by = Some(caller.name().to_owned());
+        }
+        let span = caller
+            .trace
+            .as_ref()
+            .map(|trace| CommitSpan::start(self, trace, &mut request, state.format()));
+        drop(state);
+        let committed = self.consensus.propose(request).await;
+        if let Some(span) = span {
+            span.finish(self, &committed);
+        }
+        let committed = committed?;
+        audit::record_commit(&caller.audit, jobs, &committed);
+        Ok(committed)
+    }
+
+    /// Requires a secure server and an authenticated caller, for requests about tokens and
+    /// certificates. Without TLS, any client could get a token that stays valid once the cluster is
+    /// secure.
+    pub fn require_secure(&self, caller: &Caller) -> Result<&ApiSecurity, Problem> {
+        let Some(security) = &self.security else {
+            return Err(Problem::new(
+                StatusCode::CONFLICT,
+                "conflict",
+                "this cluster runs with --insecure, or as orch dev, without tokens and certificates; \
+                 to make it secure: orch help security",
+            ));
+        };
+        caller.token()?.map(|_| &**security).ok_or_else(|| https_required("route"))
+    }
+
+    /// Proposes a change of access control.
+    pub async fn change_access(
+        &self,
+        caller: &Caller,
+        idempotency_key: Option<String>,
+        change: AccessChange,
+    ) -> Result<CommittedReply, Problem> {
+        self.propose(caller, idempotency_key, Command::ChangeAccess(Box::new(change))).await
+    }
+
+    /// Waits until all streams have ended.
+    pub async fn wait_for_streams(&self) {
+        let all = u32::try_from(API_STREAMS_MAX).unwrap_or(u32::MAX);
+        let _ = self.streams.acquire_many(all).await;
+    }
+
+    /// Reserves a slot for a stream; fails if too many are open.
+    pub fn stream_slot(&self, caller: &Caller) -> Result<StreamSlot, Problem> {
+        let held = caller.is_counted.then(|| self.rates.stream(caller.name())).transpose()?;
+        let Ok(permit) = self.streams.clone().try_acquire_owned() else {
+            return Err(Problem::unavailable(
+                "too_many_streams",
+                format!(
+                    "this server has {API_STREAMS_MAX} open streams, the limit; try another server"
+                ),
+            ));
+        };
+        self.metrics.api_event_streams.inc();
+        Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit, _rate_permit: held })
+    }
+}
+
+/// A slot of an open stream, released when dropped.
+#[derive(Debug)]
+pub struct StreamSlot {
+    metrics: Metrics,
+    _permit: OwnedSemaphorePermit,
+    _rate_permit: Option<RatePermit>,
+}
+
+impl Drop for StreamSlot {
+    fn drop(&mut self) {
+        self.metrics.api_event_streams.dec();
+    }
+}
+
+/// The parameter `project`, or the default project.
+pub fn project(text: Option<&str>) -> Result<ProjectName, Problem> {
+    Ok(only_project(text)?.unwrap_or_default())
+}
+
+/// The parameter `project` of a list; without it, the list has all projects.
+pub fn only_project(text: Option<&str>) -> Result<Option<ProjectName>, Problem> {
+    let parse = |text: &str| {
+        text.parse().map_err(|error| Problem::invalid(format!("?project={text}: {error}")))
+    };
+    text.map(parse).transpose()
+}
+
+/// Builds a list or a view on a separate thread, so that it does not block other requests.
+pub async fn blocking<T: Send + 'static>(
+    context: &Context,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
+    context.work.list(work).await
+}

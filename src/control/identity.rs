@@ -1,0 +1,169 @@
+//! Authenticates the sender of a request, and applies rate limits.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zeroize::Zeroizing;
+
+use crate::auth::client_certs::Chain;
+use crate::auth::jwt::Jwt;
+use crate::auth::sealed::JOB_TOKEN_PREFIX;
+use crate::auth::secret::digest;
+use crate::consensus::Consistency;
+use crate::control::caller::{AuthFailure, CallerIdentity};
+use crate::control::{Caller, Context, Problem, federated};
+use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Role};
+use crate::state::State as ClusterState;
+
+/// Timeout for looking up an unknown token in the newest state.
+const TOKEN_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay of the response to a failed login beyond the limit.
+const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
+
+/// The credential that a request presents.
+pub enum PresentedCredential {
+    /// An identity that needs no check.
+    Known(CallerIdentity),
+    /// A token of any kind; empty if its header has none.
+    Secret(Zeroizing<Vec<u8>>),
+    /// A client certificate, or nothing.
+    Certificate(Option<Chain>),
+}
+
+/// The caller of a connection of a protocol other than HTTP.
+pub async fn identify_secret(
+    context: &Context,
+    from: SocketAddr,
+    tls: bool,
+    secret: Option<String>,
+) -> Caller {
+    let credential = match (&context.security, secret) {
+        (Some(_), Some(secret)) if tls => PresentedCredential::Secret(secret.into_bytes().into()),
+        (Some(_), None) if tls => PresentedCredential::Certificate(None),
+        (Some(security), _) if !security.accept_insecure => {
+            PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::ClearText))
+        }
+        _ => PresentedCredential::Known(CallerIdentity::Unchecked),
+    };
+    caller(context, from, credential).await
+}
+
+pub fn everybody_as(role: Role) -> CallerIdentity {
+    let Ok(name) = ANONYMOUS_TOKEN.parse() else {
+        return CallerIdentity::Unknown(AuthFailure::NoToken);
+    };
+    CallerIdentity::Anonymous(Arc::new(ApiToken { role: Some(role), ..ApiToken::named(name) }))
+}
+
+pub async fn caller(
+    context: &Context,
+    from: SocketAddr,
+    credential: PresentedCredential,
+) -> Caller {
+    let mut state = context.consensus.views().borrow().state.clone();
+    let stored = match &credential {
+        PresentedCredential::Secret(secret) => state.access().token_of(&digest(secret)).cloned(),
+        PresentedCredential::Known(_) | PresentedCredential::Certificate(_) => None,
+    };
+    // Root on a server's host gets in however many others try.
+    if let Some(own) = stored.as_ref().filter(|token| token.is_server_admin_token()) {
+        return Caller::new(from, check_expiry(context, own.clone()), &state);
+    }
+    let now = context.clock.uptime();
+    let mut limited = context.rates.check_address(from.ip(), now).err();
+    let identity = match (credential, stored) {
+        (_, Some(token)) => check_expiry(context, token),
+        (PresentedCredential::Known(identity), _) => identity,
+        _ if limited.is_some() => CallerIdentity::Unknown(AuthFailure::NoToken),
+        (PresentedCredential::Certificate(chain), _) => {
+            by_certificate(context, &state, chain.as_ref())
+        }
+        (PresentedCredential::Secret(secret), _) => by_secret(context, &mut state, &secret).await,
+    };
+    let mut caller = Caller::new(from, identity, &state);
+    caller.is_counted =
+        matches!(caller.identity, CallerIdentity::Token(_)) && caller.name() != ANONYMOUS_TOKEN;
+    let has_failed = match &caller.identity {
+        CallerIdentity::Unknown(AuthFailure::Refused(problem)) => problem.status.is_client_error(),
+        other => matches!(other, CallerIdentity::Unknown(AuthFailure::WrongToken)),
+    };
+    if limited.is_none() && caller.is_counted {
+        limited = context.rates.check_caller(caller.name(), now).err();
+    } else if has_failed {
+        limited = throttle_failed_login(context, from).await.err();
+    }
+    caller.limited = limited;
+    caller
+}
+
+/// Counts a failed login, and delays the response beyond the limit. Valid logins from the same
+/// address are not affected.
+pub async fn throttle_failed_login(context: &Context, from: SocketAddr) -> Result<(), Problem> {
+    let counted = context.rates.count_failed_login(from.ip(), context.clock.uptime());
+    if counted.is_err() {
+        tokio::time::sleep(FAILED_LOGIN_DELAY).await;
+    }
+    counted
+}
+
+fn by_certificate(
+    context: &Context,
+    state: &ClusterState,
+    chain: Option<&Chain>,
+) -> CallerIdentity {
+    let found = chain.map_or(Ok(None), |chain| federated::certificate(context, state, chain));
+    let everybody =
+        || state.access().anonymous_token().map(|token| check_expiry(context, token.clone()));
+    match found {
+        Ok(Some(token)) => CallerIdentity::Token(token),
+        Ok(None) => match everybody() {
+            Some(CallerIdentity::Token(token)) => CallerIdentity::Token(token),
+            _ => CallerIdentity::Unknown(AuthFailure::NoToken),
+        },
+        Err(problem) => CallerIdentity::Unknown(AuthFailure::Refused(problem)),
+    }
+}
+
+/// The holder of a secret that matches no token in `state`. The state may be stale: another server
+/// may just have created the token or its issuer. `state` is then replaced by the newest one.
+async fn by_secret(
+    context: &Context,
+    state: &mut Arc<ClusterState>,
+    secret: &[u8],
+) -> CallerIdentity {
+    let identity = in_state(context, state, secret).await;
+    if matches!(identity, CallerIdentity::Token(_)) || secret.is_empty() {
+        return identity;
+    }
+    let newest = context.consensus.read(Consistency::Linearizable);
+    let Ok(Ok(view)) = tokio::time::timeout(TOKEN_LOOKUP_TIMEOUT, newest).await else {
+        return identity;
+    };
+    *state = view.state;
+    in_state(context, state, secret).await
+}
+
+async fn in_state(context: &Context, state: &ClusterState, secret: &[u8]) -> CallerIdentity {
+    let federated_token = if secret.starts_with(JOB_TOKEN_PREFIX.as_bytes()) {
+        federated::job(context, state, secret)
+    } else if let Some(jwt) = std::str::from_utf8(secret).ok().and_then(Jwt::parse) {
+        federated::program(context, state, &jwt).await
+    } else {
+        let stored = state.access().token_of(&digest(secret)).cloned();
+        return stored.map_or(CallerIdentity::Unknown(AuthFailure::WrongToken), |token| {
+            check_expiry(context, token)
+        });
+    };
+    federated_token.map_or_else(
+        |problem| CallerIdentity::Unknown(AuthFailure::Refused(problem)),
+        CallerIdentity::Token,
+    )
+}
+
+fn check_expiry(context: &Context, token: Arc<ApiToken>) -> CallerIdentity {
+    if token.expires_at.is_some() && token.has_expired(context.consensus.state_time()) {
+        return CallerIdentity::Unknown(AuthFailure::Expired(token));
+    }
+    CallerIdentity::Token(token)
+}

@@ -1,0 +1,46 @@
+//! The one way into the cluster for every protocol: who the caller is, what it may do, admission of
+//! jobs, the audit row, rate limits and work queues. Knows no protocol, and no web framework.
+//!
+//! Start at [`Context::propose`], and at `admission` for jobs.
+
+use crate as control;
+use orch_audit::AuditLog;
+use orch_auth as auth;
+use orch_consensus as consensus;
+use orch_env as env;
+use orch_env::clock;
+use orch_env::observe;
+#[cfg(test)]
+use orch_jobfile as jobfile;
+use orch_model as model;
+use orch_model::limits;
+use orch_rpc as rpc;
+use orch_series as series;
+use orch_server as server;
+use orch_state as state;
+use orch_view as view;
+
+pub mod admission;
+pub mod agents;
+pub mod audit;
+pub mod caller;
+mod context;
+pub mod federated;
+pub mod gauges;
+pub mod identity;
+mod login;
+mod problem;
+pub mod project_scope;
+pub mod rate_limit;
+pub mod revocation;
+pub mod trace;
+pub mod work_queues;
+
+pub use self::caller::Caller;
+pub use self::context::{
+    ApiSecurity, Context, ContextParts, StreamSlot, blocking, only_project, project,
+};
+pub use self::login::Login;
+pub use self::problem::{PROBLEMS, Problem, UNCHECKED};
+pub use self::project_scope::ProjectScope;
+pub use self::rate_limit::ApiRateLimiter;

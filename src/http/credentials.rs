@@ -1,0 +1,126 @@
+//! Reads the credential of a request, and adds its [`Caller`].
+
+use crate::auth::session::{HEADER, SessionCredentials};
+use crate::control::Context;
+use crate::control::caller::{AuthFailure, CallerIdentity, UNSPECIFIED_ADDR};
+use crate::control::identity::{PresentedCredential, caller, everybody_as};
+use crate::control::revocation::TrackedConnection;
+use crate::control::trace::RequestTrace;
+use crate::http::listener::ApiConnectionInfo;
+use crate::model::access::Role;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// Adds the [`Caller`] to the request. `access` refuses those that are unknown.
+pub async fn identify(State(context): State<Context>, request: Request, next: Next) -> Response {
+    let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
+    let secret = match request.headers().get(header::AUTHORIZATION) {
+        Some(header) => Some(bearer(header.as_bytes()).unwrap_or_default().to_vec()),
+        None => session_secret(request.headers()),
+    };
+    let credential = match (&context.security, secret) {
+        (Some(_), Some(secret)) if tls => PresentedCredential::Secret(secret.into()),
+        (Some(_), None) if tls => PresentedCredential::Certificate(
+            request.extensions().get::<Arc<TrackedConnection>>().and_then(|line| line.chain()),
+        ),
+        (Some(security), _) if !security.accept_insecure => {
+            PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::ClearText))
+        }
+        _ => PresentedCredential::Known(CallerIdentity::Unchecked),
+    };
+    with_caller(&context, credential, request, next).await
+}
+
+/// Like [`identify`], for Marathon's and Mesos' ports: their clients may lack TLS, and send their
+/// token in place of a password. A caller without one has the role `anonymous`.
+pub async fn identify_marathon_client(
+    State((context, anonymous)): State<(Context, Option<Role>)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let header =
+        request.headers().get(header::AUTHORIZATION).filter(|_| context.security.is_some());
+    let credential = match (header, anonymous) {
+        (Some(header), _) => {
+            PresentedCredential::Secret(marathon_secret(header.as_bytes()).unwrap_or_default())
+        }
+        (None, Some(role)) => PresentedCredential::Known(everybody_as(role)),
+        (None, None) if context.security.is_none() => {
+            PresentedCredential::Known(CallerIdentity::Unchecked)
+        }
+        (None, None) => PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::NoToken)),
+    };
+    with_caller(&context, credential, request, next).await
+}
+
+/// The secret as bearer, as `token=SECRET` of DC/OS, or as the password of basic authentication; as
+/// its user, if there is no password.
+fn marathon_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    if let Some(secret) = bearer(header).or_else(|| header.strip_prefix(b"token=")) {
+        return Some(secret.to_vec().into());
+    }
+    let (scheme, encoded) = header.split_at_checked(b"Basic ".len())?;
+    let pair = BASE64_STANDARD.decode(encoded.trim_ascii()).ok().map(Zeroizing::new);
+    let pair = pair.filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
+    let secret = pair.splitn(2, |byte| *byte == b':').filter(|part| !part.is_empty()).last()?;
+    Some(secret.to_vec().into())
+}
+
+async fn with_caller(
+    context: &Context,
+    credential: PresentedCredential,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let from = request
+        .extensions()
+        .get::<ApiConnectionInfo>()
+        .map_or(UNSPECIFIED_ADDR, |arrival| arrival.from);
+    let mut caller = caller(context, from, credential).await;
+    caller.trace = request.extensions().get::<RequestTrace>().cloned();
+    if let (CallerIdentity::Token(token), Some(line)) =
+        (&caller.identity, request.extensions().get::<Arc<TrackedConnection>>())
+    {
+        line.record_token(token, &caller);
+    }
+    request.extensions_mut().insert(caller);
+    next.run(request).await
+}
+
+/// The secret of a browser's token.
+fn session_secret(headers: &HeaderMap) -> Option<Vec<u8>> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    // HTTP/2 may bring each cookie in a header of its own.
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|one| one.to_str().ok());
+    SessionCredentials {
+        cookies: &cookies.collect::<Vec<_>>().join(";"),
+        header: text(HEADER),
+        protocols: text(header::SEC_WEBSOCKET_PROTOCOL.as_str()),
+    }
+    .secret()
+}
+
+/// The secret in `Bearer SECRET`.
+pub fn bearer(header: &[u8]) -> Option<&[u8]> {
+    let (scheme, secret) = header.split_at_checked(b"Bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"Bearer ").then(|| secret.trim_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_follows_the_word_bearer() {
+        assert_eq!(bearer(b"Bearer orch_x"), Some(&b"orch_x"[..]));
+        assert_eq!(bearer(b"bearer  orch_x "), Some(&b"orch_x"[..]));
+        for bad in [&b"Bearer"[..], b"", b"Basic b3JjaA==", b"orch_x"] {
+            assert_eq!(bearer(bad), None);
+        }
+    }
+}
