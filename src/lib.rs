@@ -41,6 +41,11 @@ pub use orch_zookeeper as zookeeper;
 // Migration from other systems.
 pub use orch_migrate as migrate;
 
+// What all protocols share.
+pub use orch_control as control;
+pub use orch_http as http;
+pub use orch_query as query;
+
 // Interfaces for users and programs.
 pub use orch_api as api;
 pub use orch_audit as audit;
@@ -48,7 +53,6 @@ pub use orch_backup as backup;
 pub use orch_bench as bench;
 pub use orch_cli as cli;
 pub use orch_config as config;
-pub use orch_control as control;
 pub use orch_nats as nats;
 pub use orch_node as node;
 pub use orch_view as view;

@@ -2,7 +2,6 @@
 
 use axum::extract::State;
 
-use super::from_state::allocation::{AllocationEntry, AllocationKey, RowBuilder, entries, status};
 use super::page;
 use super::view::Page;
 use super::view::allocation::{AllocationRow, AllocationStatus};
@@ -12,6 +11,7 @@ use crate::http::extract::{ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, JobId, JobName, NodeName};
+use crate::query::allocation::{AllocationEntry, AllocationKey, RowBuilder, entries, status};
 use crate::state::State as ClusterState;
 
 pub(crate) const ROUTES: &[Route] =

@@ -3,7 +3,6 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 
-use super::from_state::deployment;
 use super::jobs::job_changed_reply;
 use super::page;
 use super::view::Page;
@@ -20,6 +19,7 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
+use crate::query::deployment;
 use crate::state::Command;
 
 pub(crate) const ROUTES: &[Route] = &[

@@ -15,7 +15,6 @@ use futures::Stream;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::from_state::endpoint;
 use super::view::endpoint::{Endpoint, Endpoints};
 use super::view::query::ReadEndpoints;
 use crate::consensus::{Consensus, View};
@@ -26,6 +25,7 @@ use crate::http::routes::{Route, route};
 use crate::http::sse::{KEEP_ALIVE_INTERVAL, error_event, event};
 use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS};
 use crate::model::name::{JobId, JobName, PortName};
+use crate::query::endpoint;
 use crate::state::{Event, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_endpoints, Read, Job, Project)];

@@ -17,7 +17,6 @@ use axum::{Extension, Json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::from_state::event::EventFilter;
 use super::socket::bounded;
 use super::view::event::{EventPage, EventRow};
 use super::view::query::EventsQuery;
@@ -32,6 +31,7 @@ use crate::http::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
+use crate::query::event::EventFilter;
 use crate::state::query::EventsGone;
 use crate::state::{EventRecord, State as ClusterState};
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::from_state::image::of_config;
 use super::view::job::FieldChange;
 use crate::control::{Context, Problem};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
@@ -15,6 +14,7 @@ use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ImageUpdate, Resolv
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
+use crate::query::image::of_config;
 use crate::server::look_up_image;
 use crate::state::{Job, State, format};
 

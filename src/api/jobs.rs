@@ -5,7 +5,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::from_state::{graph, job};
 use super::page;
 use super::proxies::add_port_problems;
 use super::view::Page;
@@ -21,6 +20,7 @@ use crate::http::routes::{Route, route};
 use crate::jobfile::writer;
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
+use crate::query::{graph, job};
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::{Command, Reply};
 

@@ -4,7 +4,6 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use super::from_state::node;
 use super::page;
 use super::view::Page;
 use super::view::node::{DrainRequest, EligibilityRequest, NodeRow, NodeStatus};
@@ -16,6 +15,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
+use crate::query::node;
 use crate::state::Command;
 use crate::state::access::AccessChange;
 

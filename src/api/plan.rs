@@ -8,8 +8,6 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
-use super::from_state::job::{changes, unplaced, warnings};
-use super::from_state::{expose, network_warnings, volume_warnings, workflow_warnings};
 use super::images::{self, ImageChanges};
 use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
@@ -31,6 +29,8 @@ use crate::model::name::JobId;
 use crate::model::policy::ScanVerdict;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
+use crate::query::job::{changes, unplaced, warnings};
+use crate::query::{expose, network_warnings, volume_warnings, workflow_warnings};
 use crate::state::policies::PolicyChange;
 use crate::state::{Command, Job, Reply, Stamp, State as ClusterState, format};
 use crate::view::reason::Render;
@@ -222,7 +222,7 @@ impl DryRun {
             in_place,
             changes: match &before {
                 Some(job) => changes(job.spec(), &spec),
-                None => super::from_state::diff::changes(&nothing, &writer::with_secrets(&spec)),
+                None => crate::query::diff::changes(&nothing, &writer::with_secrets(&spec)),
             },
             placements: outcome.placements,
             stops: outcome.stops,

@@ -59,7 +59,7 @@ fn row(
     let taken = exposed.route_keys().filter(|place| {
         exposed.standby.is_some() && state.jobs_ahead(id, exposed, place).next().is_some()
     });
-    let mut port = super::from_state::expose::port(state, job.spec(), name, exposed);
+    let mut port = crate::query::expose::port(state, job.spec(), name, exposed);
     port.problems.extend(taken.map(|place| format!("waits for {place}, which another job has")));
     add_port_problems(std::slice::from_mut(&mut port), job.spec(), proxies);
     let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));

@@ -6,8 +6,6 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
 use axum::{Extension, Json};
 
-use super::from_state::job::warnings;
-use super::from_state::{expose, network_warnings, volume_warnings, workflow_warnings};
 use super::images::{self, ImageChanges};
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
@@ -23,6 +21,8 @@ use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::policy::Policy;
+use crate::query::job::warnings;
+use crate::query::{expose, network_warnings, volume_warnings, workflow_warnings};
 use crate::server::alerts::read_rule_file;
 use crate::state::dependencies::cycle_message;
 use crate::state::{Command, Reply};

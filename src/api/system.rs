@@ -7,7 +7,6 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::from_state::job::{missing, why_unplaced};
 use super::view::problem::ProblemDetails;
 use crate::control::{Context, Problem, blocking};
 use crate::http::extract::{NoParams, Params};
@@ -17,6 +16,7 @@ use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
 use crate::model::quota::Measure;
 use crate::planner::scheduler::{NodeRefusal, certainly_fits};
+use crate::query::job::{missing, why_unplaced};
 use crate::state::State as ClusterState;
 
 pub(crate) const ROUTES: &[Route] = &[

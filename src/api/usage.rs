@@ -3,8 +3,6 @@
 use axum::Extension;
 use axum::extract::State;
 
-use super::from_state::allocation::state_name;
-use super::from_state::node;
 use super::measurements;
 use super::view::query::UsageQuery;
 use super::view::usage::{AllocationUse, NodeUse, UsageReply};
@@ -16,6 +14,8 @@ use crate::limits::USAGE_ROWS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{AllocId, JobId, JobName};
 use crate::model::time::Timestamp;
+use crate::query::allocation::state_name;
+use crate::query::node;
 use crate::server::AgentUsage;
 use crate::state::State as ClusterState;
 

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::overview::overview;
 use super::runs::{one_run, runs};
-use crate::api::from_state::{allocation, deployment, endpoint, job, node, project};
 use crate::api::{measurements, servers, zk};
 use crate::consensus::View;
 use crate::control::{Caller, Context, Problem, ProjectScope};
@@ -19,6 +18,7 @@ use crate::model::allocation::{AllocStatus, Allocation, Desired};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
+use crate::query::{allocation, deployment, endpoint, job, node, project};
 use crate::server::AgentUsage;
 use crate::state::State;
 use crate::view::live::{
@@ -388,7 +388,35 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::from_state::tests::placed;
+    use crate::jobfile::{Format, read};
+    use crate::model::node::Node;
+    use crate::model::time::Millis;
+    use crate::planner::{PlanInputs, PlanScope, plan};
+    use crate::state::{Command, Stamp};
+
+    fn placed(files: &[&str]) -> State {
+        let mut state = State::default();
+        let now = Timestamp(1_000_000);
+        let apply = |state: &mut State, command: Command| {
+            let stamp = Stamp { index: state.stamp().index + 1, at: now };
+            state.apply(stamp, &command.into()).reply.unwrap();
+        };
+        apply(&mut state, Command::RegisterNode { spec: Node::example("n1").spec });
+        for spec in files.iter().flat_map(|file| read(file, Format::Yaml).unwrap()) {
+            apply(&mut state, Command::SubmitJob { spec: spec.into(), if_version: None });
+        }
+        let inputs = PlanInputs {
+            now,
+            last_heartbeat: BTreeMap::new(),
+            node_timeout: Millis(10_000),
+            replacements: None,
+        };
+        let scope = PlanScope { all: true, ..PlanScope::default() };
+        for command in plan(&state, &inputs, &scope).commands {
+            apply(&mut state, command);
+        }
+        state
+    }
 
     #[test]
     fn a_truncated_map_keeps_small_jobs_and_says_so() {

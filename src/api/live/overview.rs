@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::contents::{ViewInputs, ViewKey, rounded};
 use super::runs::gates;
-use crate::api::from_state::{deployment, incident, job, node};
 use crate::api::zk;
 use crate::control::Context;
 use crate::limits::API_PAGE_ROWS_MAX;
@@ -12,6 +11,7 @@ use crate::model::deployment::DeploymentStatus;
 use crate::model::name::ProjectName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
+use crate::query::{deployment, incident, job, node};
 use crate::state::State;
 use crate::time;
 use crate::view::Resources;

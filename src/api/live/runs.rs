@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use super::contents::ViewKey;
-use crate::api::from_state::run;
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::run::{RunId, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::{GateCondition, StepAction};
+use crate::query::run;
 use crate::state::State;
 use crate::state::runs::Run;
 use crate::view::live::{GateLine, RunView, RunsView};

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 
-use crate::api::from_state::allocation::{newest, runs_version};
 use crate::control::Problem;
 use crate::limits::ENDED_ALLOCATIONS_KEPT_PER_REPLICA;
 use crate::model::allocation::Allocation;
@@ -14,6 +13,7 @@ use crate::model::name::{AllocId, JobId};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
+use crate::query::allocation::{newest, runs_version};
 use crate::state::{Job, State};
 
 /// The last tasks of a framework, which are read even if they have ended.

@@ -16,6 +16,7 @@ use crate::model::job::JobKind;
 use crate::model::marathon::{Declaration, DefinitionKind, FormerVersion};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Timestamp;
+use crate::query::apps::{AppIds, app_ids};
 use crate::state::{Job, JobVersion, State};
 use crate::view::time::Time;
 
@@ -45,29 +46,8 @@ pub(super) struct AppEntry<'c> {
 }
 
 impl<'s> AppCatalog<'s> {
-    /// Indexes services and system jobs. Among jobs with the same id in their label, the first to
-    /// have it is the app, so that no job can take over another's id; the others are
-    /// `/PROJECT/JOB`, unless an app has that id.
     pub(super) fn new(state: &'s State, caller: &'s Caller, now: Timestamp) -> Self {
-        let runs_on =
-            |job: &Job| matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
-        let mut all: Vec<_> = state.jobs().filter(|(_, job)| !job.purged && runs_on(job)).collect();
-        all.sort_by_key(|(_, job)| job.labelled_at.unwrap_or(job.created_at));
-        let (mut jobs, mut ids) = (BTreeMap::new(), BTreeMap::new());
-        let labelled = all.iter().filter_map(|(job_id, job)| {
-            let label = state.app_id(job_id, job).filter(|label| id::check(label).is_ok())?;
-            Some((*job_id, Some(label.clone())))
-        });
-        for (job, label) in labelled.chain(all.iter().map(|(job, _)| (*job, None))) {
-            if ids.contains_key(job) {
-                continue;
-            }
-            let id = label.unwrap_or_else(|| id::of_job(job));
-            if !jobs.contains_key(&id) {
-                jobs.insert(id.clone(), job.clone());
-                ids.insert(job, id);
-            }
-        }
+        let AppIds { jobs, ids } = app_ids(state);
         Self { state, caller, now, jobs, ids }
     }
 
@@ -132,11 +112,6 @@ impl<'s> AppCatalog<'s> {
         let latest = self.state.latest_deployment(self.state.job(job)?)?;
         latest.active().then(|| plans::native_id(cluster, latest.id))
     }
-}
-
-/// The ids of all jobs that are apps or pods, also of those that the caller does not see.
-pub(crate) fn app_ids<'s>(state: &'s State, caller: &'s Caller) -> BTreeMap<&'s JobId, String> {
-    AppCatalog::new(state, caller, state.stamp().at).ids
 }
 
 /// Whether a job is an app or a pod: as declared, otherwise a pod only if it came from one.

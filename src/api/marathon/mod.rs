@@ -23,7 +23,6 @@ pub(super) mod status;
 mod tasks;
 mod tree;
 
-pub(super) use self::catalog::app_ids;
 pub use self::listener::serve_marathon;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources = &[status::ROUTES];

@@ -11,12 +11,12 @@ use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry};
 use super::render::JsonWriter;
 use super::reply::{MarathonError, MarathonResult, raw_json};
-use crate::api::from_state::job::why_unplaced;
 use crate::model::access::Verb;
 use crate::model::job::JobKind;
 use crate::model::resources::ResourceKind;
 use crate::planner::scheduler::NodeRefusal;
 use crate::planner::{RescheduleTime, reschedule_time};
+use crate::query::job::why_unplaced;
 use crate::state::marathon::MarathonChange;
 use crate::view::time::Time;
 

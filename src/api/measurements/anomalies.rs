@@ -71,7 +71,7 @@ fn overlaps(anomaly: &Anomaly, (since, until): (Timestamp, Timestamp)) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::from_state::event::EventFilter;
+    use crate::query::event::EventFilter;
     use crate::state::{Event, EventRecord};
 
     fn example() -> Anomaly {

@@ -7,7 +7,6 @@ use orch_marathon::api::id;
 use orch_marathon::api::task::MarathonTaskView;
 use orch_mesos::status::TaskStatus;
 
-use crate::api::marathon::app_ids;
 use crate::control::Caller;
 use crate::limits::FRAMEWORK_ENDED_TASKS_KEPT;
 use crate::model::access::{Kind, Permission, Verb};
@@ -17,6 +16,7 @@ use crate::model::job::JobKind;
 use crate::model::marathon::uuid;
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
+use crate::query::apps::app_ids;
 use crate::state::State;
 
 /// The states of tasks that Mesos counts.
@@ -81,7 +81,7 @@ impl<'s> FrameworkCatalog<'s> {
             offers_of.entry(&offer.job).or_default().push(offer);
         }
         let allocs = |job: &JobId| state.allocs_of(job).map(|alloc| &**alloc);
-        let (mut ids, mut apps) = (app_ids(state, caller), BTreeMap::new());
+        let (mut ids, mut apps) = (app_ids(state).ids, BTreeMap::new());
         let mut frameworks = Vec::new();
         for (job_id, job) in state.jobs() {
             if !caller.may(Permission::new(Verb::Read, Kind::Job), Some(&job_id.project)) {

@@ -8,7 +8,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 
-use crate::api::from_state::project;
 use crate::control::admission::check_template;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{IdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
@@ -19,6 +18,7 @@ use crate::model::access::Role;
 use crate::model::name::ProjectName;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::{Measure, QuotaEdit};
+use crate::query::project;
 use crate::state::Command;
 use crate::state::projects::ProjectChange;
 use crate::view::project::{Amount, DeleteProject, PauseProject, ProjectRequest, ProjectRow};

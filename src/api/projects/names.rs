@@ -4,7 +4,6 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::change::parse_field;
-use crate::api::from_state::ownership;
 use crate::api::page;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
@@ -13,6 +12,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
+use crate::query::ownership;
 use crate::state::Command;
 use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;

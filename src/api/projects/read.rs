@@ -3,7 +3,6 @@
 use axum::Extension;
 use axum::extract::State;
 
-use crate::api::from_state::project;
 use crate::api::page;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{Params, PathParam};
@@ -11,6 +10,7 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
+use crate::query::project;
 use crate::view::Page;
 use crate::view::project::{ProjectRow, ProjectStatus};
 use crate::view::query::{List, Read};

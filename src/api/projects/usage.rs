@@ -15,10 +15,9 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
-use crate::model::variable::{Layer, VariablePath};
+use crate::query::prices::prices;
 use crate::series::GRID_MS;
 use crate::series::names::{JOB, PROJECT, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
-use crate::state::State as ClusterState;
 use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_project_usage, Read, Project, Named)];
@@ -41,25 +40,6 @@ pub(crate) const COMPONENTS: [UsageComponent; 5] = [
     }),
     ("sum_over_time", RESERVED_GPUS, HOURS_PER_SAMPLE, |of| &mut of.gpu_hours),
 ];
-
-/// Reads the value of `orch/prices`.
-pub(crate) fn read_prices(value: &[u8]) -> Result<Prices, String> {
-    let prices: Prices = serde_json::from_slice(value).map_err(|error| {
-        format!(
-            "variable orch/prices: {error}; use for example {{\"cpu\": 0.03, \"memory\": 0.004, \
-             \"currency\": \"EUR\"}}"
-        )
-    })?;
-    if prices.cpu.min(prices.memory).min(prices.gpu) < 0.0 {
-        Err("variable orch/prices: a price can't be negative".to_owned())
-    } else {
-        Ok(prices)
-    }
-}
-
-pub(crate) fn prices(state: &ClusterState) -> Option<Prices> {
-    read_prices(&state.layers().get(&(Layer::Cluster, VariablePath::prices()))?.value).ok()
-}
 
 /// The price of what was reserved.
 pub(crate) fn cost(hours: &Hours, of: &Prices) -> f64 {

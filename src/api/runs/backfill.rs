@@ -5,7 +5,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::change::{CONTROL, values};
-use crate::api::from_state::run;
 use crate::api::view::backfill::{BackfillStatus, StartBackfill};
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::control::{Caller, Context, Problem, project};
@@ -13,6 +12,7 @@ use crate::http::extract::{ExactJsonBody, IdempotencyKey, Params};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
+use crate::query::run;
 use crate::state::Command;
 use crate::state::runs::RunChange;
 

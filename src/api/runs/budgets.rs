@@ -6,9 +6,7 @@ use axum::http::StatusCode;
 
 use super::change::read_status;
 use super::read::in_project;
-use crate::api::from_state::budget;
 use crate::api::measurements::map::parse_past_time;
-use crate::api::projects::usage::prices;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, NoParams, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
@@ -18,6 +16,8 @@ use crate::model::name::{JobId, JobName, ProjectName, TaskName};
 use crate::model::run::RunId;
 use crate::model::time::Millis;
 use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod, DAY_MS};
+use crate::query::budget;
+use crate::query::prices::prices;
 use crate::state::budgets::{BudgetChange, BudgetPatch};
 use crate::view::budget::{CostQuery, CostReport, RaiseBudget, SetBudget};
 use crate::view::query::{ProjectWrite, WriteHeaders};

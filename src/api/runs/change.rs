@@ -8,7 +8,6 @@ use axum::{Extension, Json};
 use serde_json::Value as Any;
 
 use super::read::in_project;
-use crate::api::from_state::run;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{
     AnswerRequest, ControlRuns, RetryRequest, RunRow, RunStatus, RunsChanged, StartRun,
@@ -25,6 +24,7 @@ use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
 use crate::model::workflow::{GateCondition, StepAction, StepCache};
+use crate::query::run;
 use crate::state::format::THIRD;
 use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
 use crate::state::{Command, Reply};

@@ -2,7 +2,6 @@
 
 use axum::extract::State;
 
-use crate::api::from_state::run;
 use crate::api::page;
 use crate::api::view::Page;
 use crate::api::view::query::{ListRuns, ProjectRead};
@@ -13,6 +12,7 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
+use crate::query::run;
 use crate::state::runs::Run;
 
 pub(crate) const ROUTES: &[Route] = &[

@@ -14,7 +14,6 @@ use crate::control::admission::{
 };
 use crate::control::{Caller, Context, Problem, UNCHECKED, work_queues};
 use crate::env::work::Cancellation;
-use crate::from_state::{diff, expose, job, workflow_warnings};
 use crate::jobfile::writer;
 use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
 use crate::model::access::{Kind, Permission, Verb};
@@ -23,6 +22,7 @@ use crate::model::policy::ScanVerdict;
 use crate::model::source::{ItemKey, SourceId, SyncProblem};
 use crate::model::time::Timestamp;
 use crate::planner::sources::{SyncChanges, changes};
+use crate::query::{diff, expose, job, workflow_warnings};
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Command, Stamp, State};

@@ -9,16 +9,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::reservation::ReservationGuard;
-use super::projects::usage::read_prices;
 use crate::consensus::CommittedReply;
-use crate::control::UNCHECKED;
 use crate::control::admission::schema::SchemaChecks;
 use crate::control::admission::{check_exists, check_readers};
-use crate::control::{Caller, Context, Problem, blocking, project};
+use crate::control::{Caller, Context, Problem, UNCHECKED, blocking, project};
 use crate::limits::VARIABLE_RETRY_MS;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::JobId;
 use crate::model::variable::{Layer, VariablePath};
+use crate::query::prices::read_prices;
 use crate::state::variables::{VariableChange, VariableEdit};
 
 pub(crate) const RESOURCES: crate::http::routes::Resources = &[layers::ROUTES, values::ROUTES];

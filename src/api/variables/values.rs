@@ -6,7 +6,6 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
 use super::{change, layer};
-use crate::api::from_state::source::variable_warning;
 use crate::api::page;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{IdempotencyKey, ListScope, Params, PathParam, WholeBody};
@@ -15,6 +14,7 @@ use crate::http::routes::{Route, route};
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::variable::{Layer, VariablePath};
+use crate::query::source::variable_warning;
 use crate::state::Reply;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::view::Page;

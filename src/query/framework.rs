@@ -8,7 +8,7 @@ use crate::view::framework::FrameworkStatus;
 use crate::view::time::Time;
 
 /// The framework of a job, if it has one.
-pub(super) fn status(state: &State, id: &JobId, job: &Job) -> Option<FrameworkStatus> {
+pub(crate) fn status(state: &State, id: &JobId, job: &Job) -> Option<FrameworkStatus> {
     let framework = state.frameworks().of_job(id)?;
     let (name, since, deadline) = match framework.disconnected {
         _ if !job.active() => ("removed", job.changed_at, None),
@@ -30,14 +30,14 @@ fn unacknowledged(state: &State, id: &JobId) -> usize {
 }
 
 /// For a disconnected framework: since when, and when it is torn down.
-pub(super) fn disconnection(state: &State, id: &JobId) -> Option<String> {
+pub(crate) fn disconnection(state: &State, id: &JobId) -> Option<String> {
     let Disconnection { since, deadline } = state.frameworks().of_job(id)?.disconnected?;
     let (since, deadline) = (Time(since), Time(deadline));
     Some(format!("disconnected since {since}; teardown at {deadline} unless it subscribes again"))
 }
 
 /// The summary of a framework that is not removed, without its name.
-pub(super) fn summary(state: &State, id: &JobId) -> String {
+pub(crate) fn summary(state: &State, id: &JobId) -> String {
     let running = state.totals_of(id).count(AllocStatus::Running) as usize;
     let mut tasks = format!("{running} {} running", if running == 1 { "task" } else { "tasks" });
     let others = [

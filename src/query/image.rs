@@ -12,7 +12,7 @@ use crate::view::job::PinnedImage;
 const IDS_SHOWN: usize = 5;
 
 /// The images that the names in a version resolve to.
-pub(super) fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
+pub fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
     let row = |task: &TaskSpec| {
         let (name, _) = task.image()?;
         let pin = job.pins_of(version)?.get(name)?;
@@ -29,7 +29,7 @@ pub(super) fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
 }
 
 /// The warnings for the status of a job.
-pub(super) fn warnings(state: &State, job: &Job) -> Vec<String> {
+pub fn warnings(state: &State, job: &Job) -> Vec<String> {
     let spec = job.spec();
     let of_task = |task: &TaskSpec| Some(of_config(spec, task, &job.pin(task.image()?.0)?.config));
     let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
@@ -45,7 +45,7 @@ pub(super) fn warnings(state: &State, job: &Job) -> Vec<String> {
 }
 
 /// The warnings for a task whose image declares this.
-pub(crate) fn of_config(spec: &JobSpec, task: &TaskSpec, config: &ImageConfig) -> Vec<String> {
+pub fn of_config(spec: &JobSpec, task: &TaskSpec, config: &ImageConfig) -> Vec<String> {
     let name = task.image().map_or("", |(name, _)| name);
     let mut warnings = Vec::new();
     if !task.is_compose() {

@@ -1,9 +1,9 @@
 //! Converts nodes to the API's JSON types.
 
-use super::{allocation, drain};
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
+use crate::query::{allocation, drain};
 use crate::rpc::v1::NodeStats;
 use crate::server::AgentUsage;
 use crate::state::State;
@@ -11,7 +11,7 @@ use crate::view::node::{NodeRow, NodeStatus, NodeUsage};
 use crate::view::reason::Render;
 
 /// A node as a row.
-pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
+pub fn row(state: &State, node: &Node) -> NodeRow {
     let draining = node.state == NodeState::Ready && node.drain.is_some();
     NodeRow {
         name: node.name.to_string(),
@@ -42,7 +42,7 @@ pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
 
 /// A node as a row, with data from its agent stream: a node that misses heartbeats is `suspect`
 /// until the next one, or until it is lost.
-pub(crate) fn row_with_heartbeat(
+pub fn row_with_heartbeat(
     state: &State,
     node: &Node,
     usage: &AgentUsage,
@@ -65,7 +65,7 @@ pub(crate) fn row_with_heartbeat(
 }
 
 /// The details of a node.
-pub(crate) fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) -> NodeStatus {
+pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) -> NodeStatus {
     let stats = usage.nodes.get(&node.name).and_then(|info| info.stats.as_ref());
     NodeStatus {
         row: row_with_heartbeat(state, node, usage, now),
@@ -82,7 +82,7 @@ pub(crate) fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timest
 }
 
 /// The resource usage measured by a node's agent.
-pub(crate) fn measured_usage(stats: &NodeStats) -> NodeUsage {
+pub fn measured_usage(stats: &NodeStats) -> NodeUsage {
     NodeUsage {
         cpu_used: if stats.cpu_used.is_finite() { stats.cpu_used.max(0.0) } else { 0.0 },
         memory_used: stats.memory_used,

@@ -6,12 +6,7 @@ use crate::model::name::PortName;
 use crate::state::State;
 use crate::view::job::ExposedPort;
 
-pub(crate) fn port(
-    state: &State,
-    spec: &JobSpec,
-    name: &PortName,
-    exposed: &ExposeSpec,
-) -> ExposedPort {
+pub fn port(state: &State, spec: &JobSpec, name: &PortName, exposed: &ExposeSpec) -> ExposedPort {
     let passthrough = (exposed.mode == Mode::Tls).then_some("mode: tls");
     ExposedPort {
         port: name.to_string(),
@@ -21,7 +16,7 @@ pub(crate) fn port(
     }
 }
 
-pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let ports = spec.expose.iter();
     ports
         .flat_map(|(port, exposed)| {

@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::view::graph::GraphRow;
 
 /// Every job of these projects with each job that it needs.
-pub(crate) fn rows(state: &State, listed: &ProjectScope) -> Vec<GraphRow> {
+pub fn rows(state: &State, listed: &ProjectScope) -> Vec<GraphRow> {
     let jobs = state.jobs().filter(|(id, _)| listed.includes(&id.project));
     jobs.flat_map(|(id, job)| of_job(state, id, job.spec())).collect()
 }

@@ -1,6 +1,5 @@
 //! Converts events to the API's JSON type, and filters them.
 
-use super::job::change_name;
 use crate::control::ProjectScope;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::name::{JobId, NodeName};
@@ -10,6 +9,7 @@ use crate::model::reason::Reason;
 use crate::model::source::SourceEvent;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
+use crate::query::job::change_name;
 use crate::state::alerts::AlertEvent;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange, PlanEvent,
@@ -19,26 +19,26 @@ use crate::view::event::EventRow;
 use crate::view::reason::Render;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct EventFilter {
+pub struct EventFilter {
     /// Only events of this job.
-    pub(crate) job: Option<JobId>,
+    pub job: Option<JobId>,
     /// Only events of these projects.
-    pub(crate) projects: ProjectScope,
+    pub projects: ProjectScope,
     /// Only events of this node.
-    pub(crate) node: Option<NodeName>,
+    pub node: Option<NodeName>,
     /// Only failures.
-    pub(crate) failures: bool,
+    pub failures: bool,
     /// Only events with all these words, in lower case.
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
     /// Only these kinds; empty: all.
-    pub(crate) kinds: Vec<String>,
+    pub kinds: Vec<String>,
     /// Only these changes; empty: all.
-    pub(crate) changes: Vec<String>,
+    pub changes: Vec<String>,
 }
 
 impl EventFilter {
     /// The row of an event that passes the filter.
-    pub(crate) fn select(&self, record: &EventRecord) -> Option<EventRow> {
+    pub fn select(&self, record: &EventRecord) -> Option<EventRow> {
         if !self.matches(&record.event) || self.failures && !is_failure(&record.event) {
             return None;
         }
@@ -67,7 +67,7 @@ impl EventFilter {
     }
 
     /// Whether an event concerns the job, projects and node. `Restored` concerns all.
-    pub(crate) fn matches(&self, event: &Event) -> bool {
+    pub fn matches(&self, event: &Event) -> bool {
         let (job, project, node) = match event {
             Event::Restored => return true,
             Event::JobChanged { job, .. }
@@ -119,7 +119,7 @@ fn is_failure(event: &Event) -> bool {
 }
 
 /// An event as a row.
-pub(crate) fn row(record: &EventRecord) -> EventRow {
+pub fn row(record: &EventRecord) -> EventRow {
     let row = row_without_subject(record);
     EventRow { subject: row.describe_subject(), ..row }
 }

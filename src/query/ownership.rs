@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRow};
 
 /// A name as `project` sees it: only the owner sees which other projects may use it.
-pub(crate) fn row(name: &ClusterName, claim: Option<&NameClaim>, project: &ProjectName) -> NameRow {
+pub fn row(name: &ClusterName, claim: Option<&NameClaim>, project: &ProjectName) -> NameRow {
     let shared_with = claim.filter(|claim| claim.owner == *project).map(|claim| {
         let all = claim.shared_with_all.then(|| ALL_PROJECTS.to_owned());
         all.into_iter().chain(claim.shared_with.iter().map(ToString::to_string)).collect()
@@ -22,7 +22,7 @@ pub(crate) fn row(name: &ClusterName, claim: Option<&NameClaim>, project: &Proje
 }
 
 /// The first names that a project shares, is given or owns, and the number of the others.
-pub(super) fn names(state: &State, project: &ProjectName) -> (Vec<NameRow>, u64) {
+pub fn names(state: &State, project: &ProjectName) -> (Vec<NameRow>, u64) {
     let table = state.ownership();
     let shared = table.shared().filter(|(_, claim)| claim.allows(project));
     let mut all = shared.chain(table.owned_by(project).filter(|(_, claim)| !claim.is_shared()));
@@ -31,7 +31,7 @@ pub(super) fn names(state: &State, project: &ProjectName) -> (Vec<NameRow>, u64)
 }
 
 /// The exceptions of a job, without names that have since been shared with it.
-pub(crate) fn exceptions(state: &State, id: &JobId) -> Vec<ExceptionRow> {
+pub fn exceptions(state: &State, id: &JobId) -> Vec<ExceptionRow> {
     let Some(kept) = state.exceptions(id) else { return Vec::new() };
     let (table, meter, project) = (state.ownership(), WorkMeter::unlimited(), &id.project);
     let powers = kept.powers.iter().map(|one| (one.to_string(), format!("{}:job", one.verb())));

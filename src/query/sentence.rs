@@ -1,8 +1,5 @@
 //! The one-line summary of a job: its state, and the main reason for it.
 
-use super::allocation::newest;
-use super::job::ReplicaCounts;
-use super::{framework, incident, run, unplaced};
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::incident::Incident;
@@ -14,19 +11,22 @@ use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
 use crate::planner::progress::progress;
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
+use crate::query::allocation::newest;
+use crate::query::job::ReplicaCounts;
+use crate::query::{framework, incident, run, unplaced};
 use crate::state::projects::PlacementBlock;
 use crate::state::{Job, JobOutcome, State};
 use crate::view::reason::Render;
 
 /// The data that the summary is built from.
-pub(super) struct SummaryInput<'s> {
-    pub(super) state: &'s State,
-    pub(super) now: Timestamp,
-    pub(super) id: &'s JobId,
-    pub(super) job: &'s Job,
-    pub(super) counts: &'s ReplicaCounts,
+pub(crate) struct SummaryInput<'s> {
+    pub state: &'s State,
+    pub now: Timestamp,
+    pub id: &'s JobId,
+    pub job: &'s Job,
+    pub counts: &'s ReplicaCounts,
     /// Unplaced replicas, by number.
-    pub(super) missing: &'s [u32],
+    pub missing: &'s [u32],
 }
 
 /// Why a replica is not ready, by severity.
@@ -98,13 +98,13 @@ impl ReplicaProblem {
 }
 
 /// Formats a number of replicas: `1 replica`, `3 replicas`.
-pub(super) fn replicas(count: u32) -> String {
+pub(crate) fn replicas(count: u32) -> String {
     if count == 1 { "1 replica".to_owned() } else { format!("{count} replicas") }
 }
 
 impl SummaryInput<'_> {
     /// The summary.
-    pub(super) fn sentence(&self) -> String {
+    pub(crate) fn sentence(&self) -> String {
         let (id, job) = (self.id, self.job);
         let text = match (job.outcome, job.stopped, job.spec().kind) {
             (Some(outcome), _, _) => self.ended(outcome),

@@ -21,7 +21,7 @@ fn tasks(spec: &JobSpec) -> impl Iterator<Item = &TaskSpec> {
 
 /// Names a job's networks of one node that have the name of a cluster network of its project. The
 /// jobs of its `file` count as submitted.
-pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
     let mut local: BTreeSet<_> = tasks(spec)
         .flat_map(|task| &task.options.networks)
         .filter(|(_, network)| !network.cluster && network.external.is_none())

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::{allocation, event, job, node};
 use crate::jobfile::writer;
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskState};
@@ -15,6 +14,7 @@ use crate::model::node::{Node, NodeState};
 use crate::model::resources::ResourceRequest;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{PlanInputs, PlanScope, plan};
+use crate::query::{allocation, event, job, node};
 use crate::state::{Command, Stamp, State};
 
 mod incidents;
@@ -93,16 +93,6 @@ impl Cluster {
         let entries = allocation::entries(&self.state, id, known, false);
         entries.iter().map(|entry| rows.row(entry).expect("a row")).collect()
     }
-}
-
-/// A state in which the jobs of these files are placed.
-pub(crate) fn placed(files: &[&str]) -> State {
-    let mut cluster = Cluster::new(1);
-    for file in files {
-        cluster.submit(file);
-    }
-    cluster.plan();
-    cluster.state
 }
 
 fn one(file: &str, format: Format) -> JobSpec {

@@ -2,21 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::source::condition;
 use crate::model::preview::PreviewBranch;
 use crate::model::source::SourceId;
 use crate::model::time::Timestamp;
+use crate::query::source::condition;
 use crate::state::State;
 use crate::state::sources::Source;
 use crate::view::preview::PreviewRow;
 use crate::view::time::Time;
 
-pub(super) fn rows(
-    state: &State,
-    now: Timestamp,
-    id: &SourceId,
-    source: &Source,
-) -> Vec<PreviewRow> {
+pub fn rows(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Vec<PreviewRow> {
     let waiting = if state.previews_are_suspended(id, now) {
         "waiting for the source to be resumed"
     } else if state.can_add_preview(id) {

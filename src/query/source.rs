@@ -1,19 +1,19 @@
 //! Converts sources to the API's JSON types, and says what each waits for.
 
-use super::preview;
 use crate::model::name::JobId;
 use crate::model::role::Subject;
 use crate::model::source::{ItemKey, OwnedItem, SourceId, SourceSpec, SyncRecord, short_commit};
 use crate::model::time::Timestamp;
 use crate::model::variable::VariableKey;
 use crate::planner::sources::{health, job_health};
+use crate::query::preview;
 use crate::state::State;
 use crate::state::sources::{Source, variable_item};
 use crate::view::source::{JobSource, PutSource, SourceItemRow, SourceRow, SourceStatus, SyncRow};
 use crate::view::time::Time;
 
 /// Its state, and the reason.
-pub(super) fn condition(
+pub fn condition(
     state: &State,
     now: Timestamp,
     id: &SourceId,
@@ -60,7 +60,7 @@ pub(super) fn condition(
     }
 }
 
-pub(crate) fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> SourceRow {
+pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> SourceRow {
     let (word, message) = condition(state, now, id, source);
     let health = source.current.as_ref().map(|_| health(state, id, source, now).as_str());
     let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
@@ -121,12 +121,7 @@ fn sync_row(record: &SyncRecord) -> SyncRow {
     }
 }
 
-pub(crate) fn status(
-    state: &State,
-    now: Timestamp,
-    id: &SourceId,
-    source: &Source,
-) -> SourceStatus {
+pub fn status(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> SourceStatus {
     let item_row = |(key, item): (&ItemKey, &OwnedItem)| {
         let word = match item {
             OwnedItem { orphaned: true, .. } => "orphaned",
@@ -167,7 +162,7 @@ pub(crate) fn status(
 }
 
 /// The source that owns a job.
-pub(super) fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSource> {
+pub fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSource> {
     let owner = state.sources().owner(&job.project, &ItemKey::Job(job.name.clone()));
     let (id, item) = owner.filter(|(_, item)| !item.orphaned)?;
     let undoes_changes = state.sources().get(id)?.is_automatic(now) && item.reverted.is_none();
@@ -178,7 +173,7 @@ pub(super) fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSo
 }
 
 /// The warning for a write by hand, if a source owns the variable.
-pub(crate) fn variable_warning(state: &State, now: Timestamp, key: &VariableKey) -> Option<String> {
+pub fn variable_warning(state: &State, now: Timestamp, key: &VariableKey) -> Option<String> {
     let item_key = variable_item(key);
     let owner = state.sources().owner(key.0.project()?, &item_key);
     let (id, _) = owner.filter(|(_, item)| !item.orphaned)?;

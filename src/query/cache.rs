@@ -5,7 +5,7 @@ use crate::state::runs::Cell;
 use crate::state::runs::cache::CacheOutcome;
 use crate::view::cache::CacheStatus;
 
-pub(super) fn status(cell: &Cell) -> Option<CacheStatus> {
+pub(crate) fn status(cell: &Cell) -> Option<CacheStatus> {
     let cache = cell.cache.as_ref()?;
     match &cache.outcome {
         CacheOutcome::Pending => None,
@@ -15,7 +15,7 @@ pub(super) fn status(cell: &Cell) -> Option<CacheStatus> {
 }
 
 /// The message of a cell that waits for the cache.
-pub(super) fn wait_message(state: &State, cell: &Cell) -> String {
+pub(crate) fn wait_message(state: &State, cell: &Cell) -> String {
     let equal = state.runs().cache().awaited_by(cell).and_then(|(run, step, cell)| {
         let label = state.runs().get(run)?.label(*step, *cell);
         Some(format!("waits for the result of {label} of {run}, which has the same cache key"))

@@ -1,9 +1,9 @@
 //! A job's verdict remembers failures.
 
-use super::*;
 use crate::limits::INCIDENT_QUIET_MS;
 use crate::model::allocation::TaskPhase;
 use crate::model::incident::ExitRecord;
+use crate::query::tests::*;
 use crate::state::format::{SECOND, THIRD};
 use crate::view::event::EventRow;
 use crate::view::job::JobStatus;

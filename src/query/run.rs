@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::unplaced::no_node_reason;
 use crate::model::access::Digest;
 use crate::model::expression::Value;
 use crate::model::name::JobId;
@@ -12,6 +11,7 @@ use crate::model::reason::Reason;
 use crate::model::run::{RunStatus as Status, StepStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
+use crate::query::unplaced::no_node_reason;
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
 use crate::view::backfill::BackfillStatus;
@@ -57,7 +57,7 @@ impl Message {
 }
 
 /// A run as a row.
-pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
+pub fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
     let message = match run.status {
         _ if run.cleanup_until().is_some() => {
             Message { text: cleanup(now, run), ..Message::of(&run.reason) }
@@ -264,7 +264,7 @@ fn of_question(now: Timestamp, run: &Run, question: QuestionRow) -> Message {
 }
 
 /// The tree of a run.
-pub(crate) fn status(state: &State, now: Timestamp, run: &Run) -> RunStatus {
+pub fn status(state: &State, now: Timestamp, run: &Run) -> RunStatus {
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
     let tree = steps.map(|((step, known), index)| step_row(state, now, run, (index, step, known)));
     RunStatus {
@@ -359,7 +359,7 @@ fn step_row(
 }
 
 /// The ledger of a run, with the hash after each entry.
-pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
+pub fn ledger(run: &Run, server: String) -> Ledger {
     let mut hash = Digest::default();
     // Release 0.2.0 wrote the address of the webhook.
     let address = run.workflow.on_failure.as_ref().map(|notice| notice.webhook.as_str());
@@ -383,7 +383,7 @@ pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
 }
 
 /// The current or last backfill of a job.
-pub(crate) fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
+pub fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
     let known = state.runs().backfill(id)?;
     let (total, succeeded) = (known.total, known.succeeded);
     let failed = known.started.saturating_sub(succeeded + known.running.len() as u32);
@@ -410,7 +410,7 @@ pub(crate) fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
 }
 
 /// The schedules of a job.
-pub(crate) fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<ScheduleRow> {
+pub fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<ScheduleRow> {
     let of_job = state.runs().workflow_state(id);
     let last = state.runs().of(id).next_back();
     let workflow = job.spec().workflow.iter().filter(|_| job.active());

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::api::projects::usage::prices;
 use crate::limits::COST_RUNS_SHOWN;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::model::workflow::budget::{Amount, Amounts, BudgetPeriod, COST, DAY_MS};
+use crate::query::prices::prices;
 use crate::state::State;
 use crate::state::budgets::AccountId;
 use crate::state::runs::Run;
@@ -29,7 +29,7 @@ fn describe(spent: &Amounts, limits: &Amounts) -> String {
 }
 
 /// An account with its budget.
-pub(crate) fn row(state: &State, now: Timestamp, id: &AccountId) -> Spending {
+pub fn row(state: &State, now: Timestamp, id: &AccountId) -> Spending {
     let account = state.budgets().account(id, now);
     let limits = state.budget_of(id).unwrap_or_default().limits;
     let mut row = Spending {
@@ -52,14 +52,14 @@ pub(crate) fn row(state: &State, now: Timestamp, id: &AccountId) -> Spending {
 }
 
 /// A run and its steps, if they have spent something or have a budget.
-pub(super) fn of_run(state: &State, now: Timestamp, run: &Run) -> Vec<Spending> {
+pub fn of_run(state: &State, now: Timestamp, run: &Run) -> Vec<Spending> {
     let steps = run.workflow.steps.iter().map(|step| Some(step.name.clone()));
     let ids = std::iter::once(None).chain(steps).map(|step| AccountId::Run(run.id.clone(), step));
     ids.map(|id| row(state, now, &id)).filter(|row| !row.message.is_empty()).collect()
 }
 
 /// The command that raises the limit for which a cell of a step waits.
-pub(super) fn remedy(state: &State, run: &Run, step: u16, why: &Reason) -> String {
+pub fn remedy(state: &State, run: &Run, step: u16, why: &Reason) -> String {
     let hold = state.budgets().holds(&run.id, step).find(|hold| hold.is_exhausted);
     let (Some(hold), Reason::BudgetExhausted { spent, estimate, .. }) = (hold, why) else {
         return format!("orch runs approve {} --budget NAME=AMOUNT", run.id);
@@ -97,7 +97,7 @@ fn projection(so_far: Amount, now: Timestamp) -> f64 {
 }
 
 /// The costs of some workflows, without the budgets of projects.
-pub(crate) fn report(
+pub fn report(
     state: &State,
     (since, now): (Timestamp, Timestamp),
     currency: String,

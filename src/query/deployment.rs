@@ -1,12 +1,12 @@
 //! Converts deployments to the API's JSON types.
 
-use super::job::failures_of_version;
 use crate::model::checks::UpdateStep;
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use crate::planner::progress::{ProgressReport, progress};
+use crate::query::job::failures_of_version;
 use crate::state::{Job, State};
 use crate::view::deployment::{DeploymentProgress, DeploymentRow, DeploymentWait};
 use crate::view::reason::Render;
@@ -18,7 +18,7 @@ const SHOWN_WITH_JOB: usize = 3;
 const FAILURES_SHOWN: usize = 3;
 
 /// A deployment as a row.
-pub(crate) fn row(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
+pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
     let job = state.job(&deployment.job);
     let newest = job.filter(|job| job.deployments.last() == Some(&deployment.id));
     let progress = newest.map(|job| progress(state, now, job, deployment));
@@ -66,7 +66,7 @@ pub(crate) fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Dep
 }
 
 /// A deployment as a row, with the failures of its replicas.
-pub(crate) fn status(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
+pub fn status(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
     let mut row = row(state, now, deployment);
     if deployment.status == DeploymentStatus::Failed
         && let Some(job) = state.job(&deployment.job)
@@ -93,7 +93,7 @@ fn needs_promotion(
 }
 
 /// Warnings about steps that would have no effect, or would pause a deployment.
-pub(super) fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+pub fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let Some(update) = &spec.update.steps else { return Vec::new() };
     let mut warnings = Vec::new();
     let has_traffic = update.steps.iter().any(|step| matches!(step, UpdateStep::Traffic(_)));
@@ -114,7 +114,7 @@ pub(super) fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
 }
 
 /// The latest deployments of a job, newest first.
-pub(crate) fn latest(state: &State, now: Timestamp, job: &Job) -> Vec<DeploymentRow> {
+pub fn latest(state: &State, now: Timestamp, job: &Job) -> Vec<DeploymentRow> {
     let newest = state.deployments_of(job).rev().take(SHOWN_WITH_JOB);
     newest.map(|deployment| status(state, now, deployment)).collect()
 }

@@ -19,25 +19,25 @@ use crate::view::reason::Render;
 
 /// The sort key of an entry; a cursor contains one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct AllocationKey {
-    pub(crate) job: JobId,
-    pub(crate) index: u32,
+pub struct AllocationKey {
+    pub job: JobId,
+    pub index: u32,
     /// Unplaced replicas sort after placed ones.
-    pub(crate) alloc: AllocId,
+    pub alloc: AllocId,
 }
 
 const NOT_PLACED: AllocId = AllocId(u64::MAX);
 
 /// An entry of the list: an allocation or an unplaced replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct AllocationEntry {
-    pub(crate) key: AllocationKey,
+pub struct AllocationEntry {
+    pub key: AllocationKey,
     /// For an unplaced replica of a system job: its node.
     node: Option<NodeName>,
 }
 
 impl AllocationEntry {
-    pub(crate) fn placed(alloc: &Allocation) -> Self {
+    pub fn placed(alloc: &Allocation) -> Self {
         let key = AllocationKey { job: alloc.job.clone(), index: alloc.index, alloc: alloc.id };
         Self { key, node: None }
     }
@@ -49,7 +49,7 @@ impl AllocationEntry {
 
 /// A job's entries in order: each desired replica, those still stopping, and the runs of a finished
 /// batch job; with `all`, also every ended allocation that is kept.
-pub(crate) fn entries(state: &State, id: &JobId, job: &Job, all: bool) -> Vec<AllocationEntry> {
+pub fn entries(state: &State, id: &JobId, job: &Job, all: bool) -> Vec<AllocationEntry> {
     let mut entries: Vec<AllocationEntry> = match job.spec().kind {
         JobKind::System => of_system(state, id, job),
         JobKind::Framework => Vec::new(),
@@ -68,7 +68,7 @@ pub(crate) fn entries(state: &State, id: &JobId, job: &Job, all: bool) -> Vec<Al
 
 /// The current allocation of each replica: the active one, otherwise the last one. For a batch job,
 /// a completed run takes precedence over failed ones.
-pub(crate) fn newest<'s>(state: &'s State, id: &JobId) -> BTreeMap<u32, &'s Allocation> {
+pub fn newest<'s>(state: &'s State, id: &JobId) -> BTreeMap<u32, &'s Allocation> {
     let mut newest: BTreeMap<u32, &Allocation> = BTreeMap::new();
     let job = state.job(id);
     let key = |alloc: &Allocation| {
@@ -85,7 +85,7 @@ pub(crate) fn newest<'s>(state: &'s State, id: &JobId) -> BTreeMap<u32, &'s Allo
 }
 
 /// Whether it runs a version, or one with identical replicas.
-pub(crate) fn runs_version(job: &Job, alloc: &Allocation, version: u64) -> bool {
+pub fn runs_version(job: &Job, alloc: &Allocation, version: u64) -> bool {
     alloc.version == version
         || (job.version(version).is_some() && job.runs_alike(version, alloc.version))
 }
@@ -113,14 +113,14 @@ fn is_done(job: &Job, alloc: &Allocation) -> bool {
 }
 
 /// Whether it has run long enough that earlier exits no longer matter.
-pub(super) fn is_steady(state: &State, job: &Job, alloc: &Allocation) -> bool {
+pub fn is_steady(state: &State, job: &Job, alloc: &Allocation) -> bool {
     let within = job.spec_of(alloc.version).restart.within;
     alloc.status == AllocStatus::Running
         && alloc.started_at().is_some_and(|at| state.stamp().at.since(at) >= within)
 }
 
 /// How many more replicas of a job may be placed now: batch jobs have a limit.
-pub(super) fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
+pub fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
     match job.spec().kind {
         JobKind::Batch { parallelism, .. } => {
             let live = state.allocs_of(id).filter(|alloc| !alloc.ended()).count();
@@ -131,7 +131,7 @@ pub(super) fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
 }
 
 /// Whether its agent gave up, and it is waiting to be rescheduled.
-pub(super) fn gave_up(job: &Job, alloc: &Allocation) -> bool {
+pub fn gave_up(job: &Job, alloc: &Allocation) -> bool {
     alloc.status == AllocStatus::Failed
         && alloc.framework_task().is_none()
         && matches!(alloc.desired, Desired::Run)
@@ -165,10 +165,7 @@ fn of_system(state: &State, id: &JobId, job: &Job) -> Vec<AllocationEntry> {
 }
 
 /// The nodes that a system job should run on.
-pub(super) fn target_nodes<'s>(
-    state: &'s State,
-    job: &'s Job,
-) -> impl Iterator<Item = &'s NodeName> {
+pub fn target_nodes<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = &'s NodeName> {
     let active = job.active();
     state
         .nodes()
@@ -179,19 +176,19 @@ pub(super) fn target_nodes<'s>(
 
 /// Converts entries to rows; asks the scheduler at most once per job.
 #[derive(Debug)]
-pub(crate) struct RowBuilder<'s> {
+pub struct RowBuilder<'s> {
     state: &'s State,
     /// Why nodes can't take replicas of a job, and how many may be placed now.
     explained: BTreeMap<JobId, (PlacementExplanation, usize)>,
 }
 
 impl<'s> RowBuilder<'s> {
-    pub(crate) fn new(state: &'s State) -> Self {
+    pub fn new(state: &'s State) -> Self {
         Self { state, explained: BTreeMap::new() }
     }
 
     /// The entry as a row; none if it no longer exists.
-    pub(crate) fn row(&mut self, entry: &AllocationEntry) -> Option<AllocationRow> {
+    pub fn row(&mut self, entry: &AllocationEntry) -> Option<AllocationRow> {
         if entry.key.alloc != NOT_PLACED {
             return self.state.alloc(entry.key.alloc).map(|alloc| row(self.state, alloc));
         }
@@ -249,7 +246,7 @@ fn unplaced_reason(explanation: &PlacementExplanation) -> String {
 }
 
 /// Its state; `stopping` from the order to stop until it has ended.
-pub(crate) fn state_name(alloc: &Allocation) -> &'static str {
+pub fn state_name(alloc: &Allocation) -> &'static str {
     match alloc.desired {
         Desired::Stop(_) if !alloc.ended() => "stopping",
         _ => alloc.status.as_str(),
@@ -257,7 +254,7 @@ pub(crate) fn state_name(alloc: &Allocation) -> &'static str {
 }
 
 /// An allocation as a row.
-pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
+pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
     let mut ports: BTreeMap<_, _> =
         alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect();
     let mut port_addresses = port_addresses(state, alloc);
@@ -311,7 +308,7 @@ fn port_addresses(state: &State, alloc: &Allocation) -> BTreeMap<String, String>
 }
 
 /// Its current activity or error; while it is stopping, the reason first.
-pub(super) fn message(alloc: &Allocation) -> String {
+pub fn message(alloc: &Allocation) -> String {
     match alloc.desired {
         Desired::Stop(reason) if alloc.message.is_empty() => reason.sentence(),
         Desired::Stop(reason) => format!("{}; {}", reason.sentence(), alloc.message.sentence()),
@@ -323,7 +320,7 @@ pub(super) fn message(alloc: &Allocation) -> String {
 }
 
 /// Its tasks, in the order of the job file.
-pub(super) fn ordered_tasks<'s>(
+pub fn ordered_tasks<'s>(
     state: &'s State,
     alloc: &'s Allocation,
 ) -> impl Iterator<Item = (&'s TaskName, &'s TaskState)> {
@@ -335,7 +332,7 @@ pub(super) fn ordered_tasks<'s>(
 }
 
 /// The details of an allocation.
-pub(crate) fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
+pub fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
     AllocationStatus {
         row: row(state, alloc),
         tasks: ordered_tasks(state, alloc)

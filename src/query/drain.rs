@@ -1,17 +1,17 @@
 //! What is left on a draining node, and why.
 
-use super::unplaced::volumes;
 use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::JobKind;
 use crate::model::node::{Drain, Node};
 use crate::model::time::Timestamp;
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
+use crate::query::unplaced::volumes;
 use crate::state::{Job, State};
 use crate::view::node::{DrainLeft, DrainRow};
 use crate::view::reason::Render;
 
 /// The progress of a drain.
-pub(super) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {
+pub(crate) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {
     let deadline = drain.deadline.map(|deadline| drain.since + deadline);
     let on_it = state.allocs_on(&node.name).filter(|alloc| !alloc.ended());
     let mut left: Vec<_> = on_it.map(|alloc| remaining_row(state, node, drain, alloc)).collect();

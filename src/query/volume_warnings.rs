@@ -10,7 +10,7 @@ use crate::state::State;
 /// Number of warnings for a job.
 const WARNINGS_SHOWN: usize = 10;
 
-pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let all = respelled_volume(state, spec).into_iter().chain(artifacts_in_memory(spec));
     all.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())).collect()
 }

@@ -1,6 +1,5 @@
 //! Warnings about a workflow at submission that depend on other jobs, variables and the cluster.
 
-use crate::api::projects::usage::prices;
 use crate::limits::CHECK_WORK_MS;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
@@ -9,6 +8,7 @@ use crate::model::source::SourceId;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::budget::COST;
 use crate::model::workflow::{Gate, GateCondition, JobEvent, StepAction, TriggerEvent, Workflow};
+use crate::query::prices::prices;
 use crate::state::State;
 use crate::state::runs::check_set;
 
@@ -16,7 +16,7 @@ use crate::state::runs::check_set;
 const WARNINGS_SHOWN: usize = 10;
 
 /// The warnings for a job's workflow and topics. The jobs of its `file` count as submitted.
-pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
     let of_topic = state.topic_problem(spec).map(|why| format!("job {}: {why}", spec.id()));
     let Some(workflow) = &spec.workflow else { return of_topic.into_iter().collect() };
     let find = |name: &JobName| {

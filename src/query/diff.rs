@@ -9,7 +9,7 @@ use crate::view::job::FieldChange;
 const HIDDEN: &str = "(hidden)";
 
 /// The changed fields, sorted by name.
-pub(crate) fn changes(before: &Value, after: &Value) -> Vec<FieldChange> {
+pub fn changes(before: &Value, after: &Value) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     compare("", Some(before), Some(after), &mut changes);
     changes

@@ -28,7 +28,7 @@ fn span(length: Millis) -> String {
 }
 
 /// For example `restarted 14 times in 8 minutes; last: exit code 1`.
-pub(super) fn summary(job: &Job, incident: &Incident) -> String {
+pub fn summary(job: &Job, incident: &Incident) -> String {
     let Incident { first_at, failures, restarts, oom_kills, last, .. } = incident;
     let survived = incident.survived_kills.unwrap_or(0);
     let mut text = match restarts {
@@ -55,7 +55,7 @@ pub(super) fn summary(job: &Job, incident: &Incident) -> String {
 }
 
 /// An incident as a row.
-pub(crate) fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) -> IncidentRow {
+pub fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) -> IncidentRow {
     let last = &incident.last;
     let (since, until) = (Time(last.at - OUTPUT_BEFORE), Time(last.at + Millis::from_secs(1)));
     IncidentRow {
@@ -81,7 +81,7 @@ pub(crate) fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) ->
 }
 
 /// A warning if the metrics of running tasks can't be read.
-pub(super) fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
+pub fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
     let mut failing = state.live_of(id).filter(|alloc| alloc.is_active()).filter_map(|alloc| {
         let mut running = alloc.tasks.values().filter(|task| task.phase == TaskPhase::Running);
         Some((alloc.index, &running.find(|task| !task.scrape_error.is_empty())?.scrape_error))

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use super::{job, ownership, unplaced};
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, ProjectName};
@@ -11,6 +10,7 @@ use crate::model::quota::Measure;
 use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 use crate::planner::scheduler::share;
+use crate::query::{job, ownership, unplaced};
 use crate::state::{Job, State};
 use crate::view::project::{ProjectRow, ProjectStatus, QuotaRow, WaitingJob};
 use crate::view::reason::Render;
@@ -33,7 +33,7 @@ fn waiting<'s>(
 }
 
 /// A project as a row, in a cluster of this capacity.
-pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> ProjectRow {
+pub fn row(state: &State, project: &Project, capacity: Resources) -> ProjectRow {
     let (name, settings) = (&project.name, &project.settings);
     let cover = state.coverage(name, capacity);
     let borrowed = state.projects().held(name).resources.minus(cover.covered_from(0));
@@ -81,7 +81,7 @@ pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> Proj
 }
 
 /// The status of a project.
-pub(crate) fn status(state: &State, now: Timestamp, name: &ProjectName) -> Option<ProjectStatus> {
+pub fn status(state: &State, now: Timestamp, name: &ProjectName) -> Option<ProjectStatus> {
     let row = row(state, state.projects().get(name)?, state.capacity());
     let mut jobs: Vec<_> = waiting(state, name).collect();
     jobs.sort_by_key(|(_, job, _)| (Reverse(job.spec().priority), job.current().at));

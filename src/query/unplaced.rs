@@ -20,7 +20,7 @@ const LISTED_ITEMS: usize = 3;
 const PLACED_WITHIN: Millis = Millis::from_secs(5);
 
 /// Why a replica that fits is not placed: its node is reserved for a job that has waited longer.
-pub(super) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<String> {
+pub(crate) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<String> {
     let (other, node) =
         (now.since(job.current().at) > PLACED_WITHIN).then(|| node_reservation(state, now))??;
     (other != job.spec().id()).then(|| {
@@ -29,7 +29,7 @@ pub(super) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<Stri
 }
 
 /// Why a job's replicas are not placed.
-pub(super) fn why_waiting(state: &State, now: Timestamp, job: &Job) -> String {
+pub(crate) fn why_waiting(state: &State, now: Timestamp, job: &Job) -> String {
     let fits = || !explain(state, job.spec()).fits.is_empty();
     let placing = || held_back(state, now, job).unwrap_or_else(|| "about to be placed".to_owned());
     waits_for(state, job)
@@ -38,7 +38,7 @@ pub(super) fn why_waiting(state: &State, now: Timestamp, job: &Job) -> String {
 }
 
 /// Why no node can take another replica: `no node has 6Gi of memory free; the most is 2Gi, on n1`.
-pub(super) fn no_node_reason(state: &State, spec: &JobSpec) -> String {
+pub(crate) fn no_node_reason(state: &State, spec: &JobSpec) -> String {
     let nodes = state.node_count();
     if nodes == 0 {
         return "the cluster has no nodes yet; start an agent on each host".to_owned();
@@ -72,7 +72,7 @@ pub(super) fn no_node_reason(state: &State, spec: &JobSpec) -> String {
 }
 
 /// The job that holds a fixed host port for which nodes were refused, as the end of a sentence.
-pub(super) fn port_owner(state: &State, refusals: &NodeRefusals) -> String {
+pub(crate) fn port_owner(state: &State, refusals: &NodeRefusals) -> String {
     let owner = refusals.counts().into_iter().find_map(|(refusal, _)| {
         let NodeRefusal::PortTaken { port } = refusal else { return None };
         let nodes = state.nodes().filter(|node| {
@@ -177,7 +177,7 @@ fn unmatched_model(state: &State, spec: &JobSpec) -> Option<String> {
 }
 
 /// Warnings for `avoid` by an attribute that no node has, and for a gang that is too large.
-pub(super) fn placement_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+pub(crate) fn placement_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for rule in &spec.placement.avoid {
         let by = &rule.by;
@@ -246,7 +246,7 @@ fn format_quantity(kind: ResourceKind, of: u64) -> String {
 }
 
 /// Names the volumes of a job: `volume pg`, `volumes a, b`.
-pub(super) fn volumes(spec: &JobSpec) -> String {
+pub(crate) fn volumes(spec: &JobSpec) -> String {
     let mounts = spec.tasks.iter().flat_map(|task| &task.volumes);
     let names: BTreeSet<&str> = mounts
         .filter_map(|mount| match &mount.source {

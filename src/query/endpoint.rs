@@ -7,7 +7,7 @@ use crate::state::{Job, State};
 use crate::view::endpoint::{Endpoint, Endpoints};
 
 /// All endpoints of a job, or those of one port.
-pub(crate) fn list(
+pub fn list(
     state: &State,
     index: u64,
     id: &JobId,
@@ -67,7 +67,7 @@ fn of_replica(
 }
 
 /// The ports of a job, in all running versions.
-pub(crate) fn ports(state: &State, id: &JobId, job: &Job) -> Vec<PortName> {
+pub fn ports(state: &State, id: &JobId, job: &Job) -> Vec<PortName> {
     let running = state.allocs_of(id).filter(|alloc| !alloc.ended());
     let mut ports: Vec<PortName> = job
         .spec()

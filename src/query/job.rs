@@ -2,14 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::allocation::{self, AllocationEntry, RowBuilder};
-use super::deployment;
-use super::framework;
-use super::image;
-use super::incident;
-use super::run;
-use super::sentence::SummaryInput;
-use super::unplaced::{placement_warnings, port_owner};
 use crate::jobfile::warnings as variables_in;
 use crate::jobfile::writer;
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
@@ -24,6 +16,10 @@ use crate::planner::dependencies::{Blocker, blocked_by, waits_for};
 use crate::planner::scheduler::{
     PlacementExplanation, certainly_fits, explain, explain_replica, refusal_when_empty,
 };
+use crate::query::allocation::{AllocationEntry, RowBuilder};
+use crate::query::sentence::SummaryInput;
+use crate::query::unplaced::{placement_warnings, port_owner};
+use crate::query::{allocation, deployment, framework, image, incident, run};
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
     BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
@@ -38,19 +34,19 @@ const NODES_NAMED: usize = 3;
 
 /// The replicas of a job, counted by state.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaCounts {
-    pub(super) desired: u32,
+pub struct ReplicaCounts {
+    pub desired: u32,
     /// Desired replicas that are placed and have not ended.
     live: u32,
-    pub(super) running: u32,
+    pub running: u32,
     /// Ready replicas.
-    pub(super) healthy: u32,
-    pub(super) up_to_date: u32,
+    pub healthy: u32,
+    pub up_to_date: u32,
     /// Successful runs of a batch job.
-    pub(super) complete: u32,
+    pub complete: u32,
     failing: u32,
     unhealthy: u32,
-    pub(super) stopping: u32,
+    pub stopping: u32,
     trouble: Option<String>,
     scrape_warning: Option<String>,
 }
@@ -259,7 +255,7 @@ fn state_name(job: &Job, counts: &ReplicaCounts) -> &'static str {
 }
 
 /// A job as a row.
-pub(crate) fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
+pub fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
     row_of(now, id, job, &count(state, id, job))
 }
 
@@ -297,13 +293,13 @@ fn row_of(now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobR
 }
 
 /// The summary of a job.
-pub(super) fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String {
+pub fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String {
     let (counts, missing) = (&count(state, id, job), &missing(state, id, job));
     SummaryInput { state, now, id, job, counts, missing }.sentence()
 }
 
 /// The status of a job.
-pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus {
+pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus {
     let entries = allocation::entries(state, id, job, false);
     let missing = missing_of(state, id, job, &entries);
     let unplaced = (!missing.is_empty()).then(|| unplaced(state, job.spec(), missing.len() as u32));
@@ -390,7 +386,7 @@ fn exposed(state: &State, job: &Job) -> Vec<ExposedPort> {
 }
 
 /// Unplaced replicas that could be placed now, by number.
-pub(crate) fn missing(state: &State, id: &JobId, job: &Job) -> Vec<u32> {
+pub fn missing(state: &State, id: &JobId, job: &Job) -> Vec<u32> {
     if job.spec().kind == JobKind::Framework {
         return Vec::new();
     }
@@ -443,12 +439,7 @@ fn of_failed_batch<'s>(
 }
 
 /// The last failure of each replica that ran a version and did not work.
-pub(super) fn failures_of_version(
-    state: &State,
-    id: &JobId,
-    job: &Job,
-    version: u64,
-) -> Vec<Failure> {
+pub fn failures_of_version(state: &State, id: &JobId, job: &Job, version: u64) -> Vec<Failure> {
     let mut last = BTreeMap::new();
     for alloc in state.allocs_of(id).filter(|alloc| allocation::runs_version(job, alloc, version)) {
         let has_diagnostics =
@@ -500,7 +491,7 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
 }
 
 /// Why replicas are not placed; none if they are about to be.
-pub(crate) fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<Unplaced> {
+pub fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<Unplaced> {
     if certainly_fits(state, spec) {
         return None;
     }
@@ -518,7 +509,7 @@ pub(crate) fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<U
 }
 
 /// Why nodes refuse a job's replicas: the first one that can't run where its data is, else any.
-pub(crate) fn why_unplaced(state: &State, spec: &JobSpec) -> (Option<u32>, PlacementExplanation) {
+pub fn why_unplaced(state: &State, spec: &JobSpec) -> (Option<u32>, PlacementExplanation) {
     match blocked_by_data(state, spec) {
         Some((index, explanation)) => (Some(index), explanation),
         None => (None, explain(state, spec)),
@@ -589,7 +580,7 @@ fn standby(state: &State, id: &JobId, job: &Job) -> Vec<String> {
 }
 
 /// Warnings for the user when a job is submitted.
-pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     // In a Compose file, they were filled in.
     let is_filled = spec.labels.contains_key(COMPOSE_SERVICE_LABEL);
     let mut warnings = if is_filled { Vec::new() } else { variables_in(spec) };
@@ -658,7 +649,7 @@ fn never_fits(state: &State, spec: &JobSpec) -> Option<String> {
 }
 
 /// A job's versions, newest first.
-pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
+pub fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
     let deployment = |version: u64| {
         let mut known = state.deployments_of(job).rev();
         known.find(|known| known.version == version)
@@ -691,7 +682,7 @@ pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
 }
 
 /// The changed fields between two job files.
-pub(crate) fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
+pub fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
     let mut changes =
         super::diff::changes(&writer::with_secrets(before), &writer::with_secrets(after));
     // Release 0.1.0 kept the labels of a job from its only container. The job file is the same.
@@ -718,7 +709,7 @@ pub(crate) fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
 }
 
 /// The name of a change, for JSON.
-pub(super) fn change_name(change: JobChange) -> &'static str {
+pub fn change_name(change: JobChange) -> &'static str {
     match change {
         JobChange::Created => "created",
         JobChange::Updated => "updated",

@@ -1,0 +1,43 @@
+//! Converts the state to the API's JSON types, with pure functions. Knows no protocol.
+
+use crate as query;
+use orch_control as control;
+use orch_jobfile as jobfile;
+use orch_model as model;
+use orch_model::limits;
+use orch_planner as planner;
+use orch_rpc as rpc;
+use orch_server as server;
+use orch_state as state;
+use orch_view as view;
+
+pub mod allocation;
+pub mod apps;
+pub mod prices;
+mod cache;
+pub mod budget;
+pub mod deployment;
+pub mod diff;
+mod drain;
+pub mod endpoint;
+pub mod event;
+pub mod expose;
+mod framework;
+pub mod graph;
+pub mod image;
+pub mod job;
+pub mod incident;
+pub mod network_warnings;
+pub mod volume_warnings;
+pub mod node;
+pub mod ownership;
+pub mod preview;
+pub mod project;
+pub mod run;
+pub mod source;
+pub mod workflow_warnings;
+mod sentence;
+mod unplaced;
+
+#[cfg(test)]
+mod tests;
