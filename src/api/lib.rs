@@ -56,7 +56,6 @@ mod images;
 mod jobs;
 mod live;
 mod logs;
-mod marathon;
 mod mesos;
 mod networks;
 mod nodes;
@@ -88,7 +87,6 @@ mod variables;
 mod volumes;
 mod zk;
 
-pub use self::marathon::serve_marathon;
 pub use self::mesos::{MesosDiscovery, serve_mesos};
 pub use self::openapi::openapi;
 pub use self::program::Upgrades;
@@ -96,9 +94,10 @@ pub use self::router::{router, start};
 pub use self::sources::SourceController;
 pub use self::system::with_current_gauges;
 pub use self::zk::zk_settings;
+pub use crate::http::routes::Resources;
 
 /// The routes of all files of handlers. A folder lists those of its own files.
-const RESOURCES: &[crate::http::routes::Resources] = &[
+const RESOURCES: &[Resources] = &[
     access::RESOURCES,
     advice::RESOURCES,
     alerts::RESOURCES,
@@ -110,7 +109,6 @@ const RESOURCES: &[crate::http::routes::Resources] = &[
     &[jobs::ROUTES],
     live::RESOURCES,
     logs::RESOURCES,
-    marathon::RESOURCES,
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
     notifications::RESOURCES,
     projects::RESOURCES,

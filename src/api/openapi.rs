@@ -5,6 +5,7 @@ use utoipa::OpenApi;
 use utoipa::openapi::{Content, Paths, Ref, ResponseBuilder};
 use utoipa_axum::router::OpenApiRouter;
 
+use super::Resources;
 use super::router::all_routes;
 use super::view::allocation::{ExecControl, TerminalSize};
 use super::view::live::{
@@ -46,8 +47,8 @@ use super::view::query::ConsistencyChoice;
 struct ApiDoc;
 
 /// Generates the document; only in a debug build does it have the routes.
-pub fn openapi() -> utoipa::openapi::OpenApi {
-    let parts = all_routes().filter_map(|route| route.describe).map(|describe| describe());
+pub fn openapi(added: &[Resources]) -> utoipa::openapi::OpenApi {
+    let parts = all_routes(added).filter_map(|route| route.describe).map(|describe| describe());
     let router = parts.fold(OpenApiRouter::with_openapi(ApiDoc::openapi()), OpenApiRouter::routes);
     let mut document = router.into_openapi();
     add_problem_responses(&mut document.paths);

@@ -20,12 +20,12 @@ use crate::http::audit::{self, Recording, RecordingRule};
 use crate::http::listener::{IdlePolicy, listen};
 use crate::http::origin::Origins;
 use crate::http::reply::ProblemResponse;
-use crate::http::routes::{Requirements, Route};
+use crate::http::routes::{Requirements, Resources, Route};
 use crate::http::{credentials, request_metrics, traces};
 use crate::net::Listener;
 
-pub(super) fn all_routes() -> impl Iterator<Item = &'static Route> {
-    RESOURCES.iter().copied().flatten().copied().flatten()
+pub(super) fn all_routes(added: &[Resources]) -> impl Iterator<Item = &'static Route> {
+    RESOURCES.iter().chain(added).copied().flatten().copied().flatten()
 }
 
 /// What only the handlers of this package share.
@@ -36,19 +36,21 @@ pub(crate) struct RestParts {
     pub(crate) upgrades: Option<Upgrades>,
 }
 
-/// Serves the API until `context.stop`.
+/// Serves the API, with the routes that other packages have `added`, until `context.stop`.
 pub fn start(
     listener: Listener,
     context: Context,
     upgrades: Option<Upgrades>,
+    added: &[Resources],
 ) -> BoxFuture<'static, ()> {
-    Box::pin(listen(listener, context.clone(), router(context, upgrades), IdlePolicy::Close))
+    let router = router(context.clone(), upgrades, added);
+    Box::pin(listen(listener, context, router, IdlePolicy::Close))
 }
 
-fn with_requirements() -> (Router<Context>, Requirements) {
+fn with_requirements(added: &[Resources]) -> (Router<Context>, Requirements) {
     let mut router = Router::new();
     let mut requirements = Requirements::default();
-    for route in all_routes() {
+    for route in all_routes(added) {
         for method in (route.methods)() {
             let path = (route.path)();
             let method = method.to_method_filter();
@@ -73,8 +75,8 @@ fn recording(requirements: &Requirements, method: &Method, route: &str) -> Recor
 }
 
 /// The HTTP service of the API.
-pub fn router(context: Context, upgrades: Option<Upgrades>) -> Router {
-    let (router, requirements) = with_requirements();
+pub fn router(context: Context, upgrades: Option<Upgrades>, added: &[Resources]) -> Router {
+    let (router, requirements) = with_requirements(added);
     let guard =
         Arc::new(Guard { context: context.clone(), origins: Origins::new(&context), requirements });
     let known = guard.clone();
@@ -132,15 +134,15 @@ mod tests {
 
     #[test]
     fn every_operation_has_one_requirement() {
-        let document = serde_json::to_value(openapi()).unwrap();
+        let document = serde_json::to_value(openapi(&[])).unwrap();
         let paths = document["paths"].as_object().unwrap().values();
         let operations: usize = paths.map(|item| item.as_object().unwrap().len()).sum();
-        assert_eq!(with_requirements().1.operations(), operations);
+        assert_eq!(with_requirements(&[]).1.operations(), operations);
     }
 
     #[test]
     fn what_is_no_route_needs_a_token() {
-        let all = with_requirements().1;
+        let all = with_requirements(&[]).1;
         assert_eq!(all.of(&Method::GET, None), Requirement::Token);
         assert_eq!(all.of(&Method::PATCH, Some("/healthz")), Requirement::Token);
         assert_eq!(all.of(&Method::HEAD, Some("/healthz")), Requirement::Nothing);

@@ -18,6 +18,7 @@ use super::error::NodeError;
 use super::founding::{self, WaitingServer};
 use super::security::ServerSecurity;
 use super::{expiries, measurements};
+use crate::api::Resources;
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
 use crate::auth::keys::KeyStore;
@@ -37,12 +38,15 @@ use crate::server::access::trust::TrustController;
 use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
 use crate::server::secrets::vault::{KeyLoader, Vault};
-use crate::{api, auth, consensus, net, server, zkserver, zookeeper};
+use crate::{api, auth, consensus, marathon_api, net, server, zkserver, zookeeper};
 
 /// How long syncing the audit log may take when the server stops.
 const AUDIT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval and the timeout of pings to members.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The routes that other protocols add to the REST API.
+pub const ADDED_ROUTES: &[Resources] = &[marathon_api::RESOURCES];
 
 /// A running server.
 #[derive(Debug)]
@@ -319,7 +323,8 @@ impl Server {
         if let Some(store) = store {
             supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
         }
-        let mut tasks = vec![grpc, tokio::spawn(api::start(api, context.clone(), upgrades))];
+        let rest = api::start(api, context.clone(), upgrades, ADDED_ROUTES);
+        let mut tasks = vec![grpc, tokio::spawn(rest)];
         if let Some((listener, endpoint)) = nats.zip(nats_endpoint) {
             tasks.push(tokio::spawn(endpoint.serve(listener, context.clone())));
         }
@@ -328,7 +333,8 @@ impl Server {
             tasks.push(tokio::spawn(api::serve_mesos(listener, context.clone(), config)));
         }
         if let Some((listener, config)) = marathon.zip(part.marathon) {
-            tasks.push(tokio::spawn(api::serve_marathon(listener, context, config)));
+            let serving = marathon_api::start(listener, context, config, supervisor.clone());
+            tasks.push(tokio::spawn(serving));
         }
 
         let server = Self {

@@ -33,6 +33,7 @@ use orch::model::name::NodeName;
 use orch::model::node::NodeSpec;
 use orch::model::resources::Resources;
 use orch::model::time::Millis;
+use orch::node::ADDED_ROUTES;
 use orch::observe::metrics::Metrics;
 use orch::planner::{PlanInputs, PlanScope, plan};
 use orch::rpc::v1::{AllocUsage, NodeStats, SessionFrame, SessionRequest};
@@ -128,7 +129,7 @@ impl TestApi {
         let vault = orch::server::secrets::vault::Vault::new(consensus, keys.into());
         let parts = ContextParts::new(vault, shared, topics, metrics, SystemClock::shared());
         let context = Context::from(parts);
-        let router = router(context.clone(), None);
+        let router = router(context.clone(), None, ADDED_ROUTES);
         Self { context, router, sessions, agents, _directory: directory }
     }
 
@@ -246,7 +247,12 @@ impl TestApi {
     async fn serve(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        tokio::spawn(orch::api::start(Box::new(listener), self.context.clone(), None));
+        tokio::spawn(orch::api::start(
+            Box::new(listener),
+            self.context.clone(),
+            None,
+            ADDED_ROUTES,
+        ));
         address
     }
 }

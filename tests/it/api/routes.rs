@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::TestApi;
 
 fn documented() -> BTreeSet<(String, String)> {
-    let document = serde_json::to_value(orch::api::openapi()).unwrap();
+    let document = serde_json::to_value(orch::api::openapi(orch::node::ADDED_ROUTES)).unwrap();
     let paths = document["paths"].as_object().unwrap();
     let operations = paths.iter().flat_map(|(path, item)| {
         item.as_object().unwrap().keys().map(move |method| (method.to_uppercase(), path.clone()))

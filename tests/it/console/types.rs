@@ -12,7 +12,8 @@ fn types_are_those_of_the_api() {
     let console = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/console");
     let directory = tempfile::tempdir().unwrap();
     let (document, made) = (directory.path().join("api.json"), directory.path().join("api.d.ts"));
-    let mut api: Value = serde_json::to_value(orch::api::openapi()).unwrap();
+    let mut api: Value =
+        serde_json::to_value(orch::api::openapi(orch::node::ADDED_ROUTES)).unwrap();
     // The routes are used by name.
     api["paths"] = json!({});
     fs::write(&document, api.to_string()).unwrap();
@@ -38,7 +39,7 @@ fn types_are_those_of_the_api() {
 #[test]
 fn the_served_document_is_that_of_the_api() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api/openapi.json");
-    let pretty = orch::api::openapi().to_pretty_json().unwrap();
+    let pretty = orch::api::openapi(orch::node::ADDED_ROUTES).to_pretty_json().unwrap();
     // Lines for diffs, but no indentation, which would double the size.
     let generated: String = pretty.lines().flat_map(|line| [line.trim_start(), "\n"]).collect();
     if std::env::var_os("ORCH_WRITE_TABLES").is_some() {

@@ -4,6 +4,17 @@
 //! command, which `call` proposes; `render` and `events` write what clients read. The conversions
 //! themselves are in the package `marathon`.
 
+use orch_consensus as consensus;
+use orch_control as control;
+use orch_env::net;
+use orch_http as http;
+use orch_model as model;
+use orch_model::limits;
+use orch_planner as planner;
+use orch_query as query;
+use orch_state as state;
+use orch_view as view;
+
 mod apps;
 mod call;
 mod catalog;
@@ -19,10 +30,11 @@ mod queue;
 mod reply;
 mod route;
 mod render;
-pub(super) mod status;
+mod status;
 mod tasks;
 mod tree;
 
-pub use self::listener::serve_marathon;
+pub use self::listener::start;
 
-pub(crate) const RESOURCES: crate::http::routes::Resources = &[status::ROUTES];
+/// What this package adds to the REST API.
+pub const RESOURCES: crate::http::routes::Resources = &[status::ROUTES];

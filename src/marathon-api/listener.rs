@@ -11,11 +11,11 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use futures::future::BoxFuture;
-use tokio_util::task::AbortOnDropHandle;
 use tower_http::catch_panic::CatchPanicLayer;
 
 use super::reply::MarathonError;
 use super::route;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
 use crate::control::caller::https_required;
 use crate::control::{Caller, Context, Problem};
 use crate::http::audit::{self, Recording, RecordingRule};
@@ -54,10 +54,11 @@ pub(super) struct MarathonListener {
 }
 
 /// Serves Marathon's API until `context.stop`.
-pub fn serve_marathon(
+pub fn start(
     listener: Listener,
     context: Context,
     config: Config,
+    supervisor: Supervisor,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let api = context.consensus.me().api_addr;
@@ -76,7 +77,7 @@ pub fn serve_marathon(
             origins: Origins::new(&context).under_any_name(),
             recorded_at: Mutex::default(),
         });
-        let _announcing = AbortOnDropHandle::new(tokio::spawn(announce(shared.clone())));
+        supervisor.spawn(Announcement(shared.clone()));
         let rule: RecordingRule = Arc::new(Recording::writes);
         let router = Router::new()
             .route("/v2/{*path}", any(route::dispatch))
@@ -96,7 +97,18 @@ pub fn serve_marathon(
 }
 
 /// Records this server's address, which other servers report while it leads.
-async fn announce(shared: Arc<MarathonListener>) {
+struct Announcement(Arc<MarathonListener>);
+
+impl Controller for Announcement {
+    const NAME: &'static str = "marathon_address";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(announce(&self.0))
+    }
+}
+
+async fn announce(shared: &MarathonListener) -> ControllerResult {
     let (consensus, address) = (&shared.context.consensus, &shared.address);
     let server = consensus.me().name;
     loop {
@@ -106,7 +118,7 @@ async fn announce(shared: Arc<MarathonListener>) {
             let serve = MarathonChange::Serve { server: server.clone(), address: address.clone() };
             let is_known = view.state.marathon().address(&server) == Some(address);
             if is_known || consensus.propose(Command::from(serve).into()).await.is_ok() {
-                return;
+                return Ok(());
             }
         }
         tokio::time::sleep(ANNOUNCE_RETRY_DELAY.as_duration()).await;
