@@ -54,6 +54,7 @@ pub use orch_bench as bench;
 pub use orch_cli as cli;
 pub use orch_config as config;
 pub use orch_marathon_api as marathon_api;
+pub use orch_mesos_api as mesos_api;
 pub use orch_nats as nats;
 pub use orch_node as node;
 pub use orch_view as view;

@@ -56,7 +56,6 @@ mod images;
 mod jobs;
 mod live;
 mod logs;
-mod mesos;
 mod networks;
 mod nodes;
 mod notifications;
@@ -87,7 +86,6 @@ mod variables;
 mod volumes;
 mod zk;
 
-pub use self::mesos::{MesosDiscovery, serve_mesos};
 pub use self::openapi::openapi;
 pub use self::program::Upgrades;
 pub use self::router::{router, start};

@@ -11,6 +11,7 @@ use orch_consensus as consensus;
 use orch_control as control;
 use orch_env::{self as env, clock, net, observe};
 use orch_marathon_api as marathon_api;
+use orch_mesos_api as mesos_api;
 use orch_model::{self as model, limits};
 use orch_nats as nats;
 use orch_network as network;

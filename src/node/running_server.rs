@@ -38,7 +38,7 @@ use crate::server::access::trust::TrustController;
 use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
 use crate::server::secrets::vault::{KeyLoader, Vault};
-use crate::{api, auth, consensus, marathon_api, net, server, zkserver, zookeeper};
+use crate::{api, auth, consensus, marathon_api, mesos_api, net, server, zkserver, zookeeper};
 
 /// How long syncing the audit log may take when the server stops.
 const AUDIT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -328,10 +328,8 @@ impl Server {
         if let Some((listener, endpoint)) = nats.zip(nats_endpoint) {
             tasks.push(tokio::spawn(endpoint.serve(listener, context.clone())));
         }
-        supervisor.spawn(api::MesosDiscovery(consensus.clone(), part.mesos.clone()));
-        if let Some((listener, config)) = mesos.zip(part.mesos) {
-            tasks.push(tokio::spawn(api::serve_mesos(listener, context.clone(), config)));
-        }
+        let serving = mesos_api::start(mesos.zip(part.mesos), context.clone(), supervisor.clone());
+        tasks.push(tokio::spawn(serving));
         if let Some((listener, config)) = marathon.zip(part.marathon) {
             let serving = marathon_api::start(listener, context, config, supervisor.clone());
             tasks.push(tokio::spawn(serving));

@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::Scheduler;
 use super::subscriptions::Subscription;
-use crate::api::mesos::listener::audit_denial;
 use crate::control::admission::{AdmittedJob, MissingSecret};
 use crate::control::{Caller, Problem, admission};
 use crate::limits::LAUNCH_TASKS_MAX;
+use crate::listener::audit_denial;
 use crate::model::framework::OfferId;
 use crate::model::name::NodeName;
 use crate::model::time::Millis;

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::Scheduler;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::limits::MESOS_RESUBSCRIBE_MS;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
@@ -20,27 +23,44 @@ const FAILOVER_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of disconnections and teardowns that are proposed together.
 const FAILOVER_BATCH: usize = 64;
 
+/// Serves frameworks whenever this server leads.
+pub(crate) struct SchedulerLoop(pub(crate) Arc<Scheduler>);
+
+impl Controller for SchedulerLoop {
+    const NAME: &'static str = "mesos_scheduler";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(self.0.run())
+    }
+}
+
+impl Drop for SchedulerLoop {
+    /// Closes the streams of all frameworks, for which the listener waits.
+    fn drop(&mut self) {
+        self.0.lock().reset(None);
+    }
+}
+
 impl Scheduler {
-    /// Serves frameworks whenever this server leads, until it stops.
-    pub(in crate::mesos) async fn run(self: Arc<Self>) {
-        let (mut leadership, stop) = (self.context.consensus.leadership(), &self.context.stop);
-        let mut is_running = true;
-        while is_running {
+    async fn run(&self) -> ControllerResult {
+        let mut leadership = self.context.consensus.leadership();
+        loop {
             let term =
                 Some(leadership.borrow().clone()).filter(|now| now.ready).map(|now| now.term);
             self.lock().reset(term);
             self.context.offers.waiting_projects.send_replace(Default::default());
             tokio::select! {
                 biased;
-                () = stop.cancelled() => is_running = false,
                 changed = leadership.wait_for(|now| now.ready.then_some(now.term) != term) => {
-                    is_running = changed.is_ok();
+                    if changed.is_err() {
+                        return Ok(());
+                    }
                 }
                 () = self.watch_failovers(term.unwrap_or_default()), if term.is_some() => {}
                 () = self.send_events(), if term.is_some() => {}
             }
         }
-        self.lock().reset(None);
     }
 
     async fn send_events(&self) {

@@ -18,14 +18,14 @@ use super::Scheduler;
 use super::stream::EventSender;
 use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
 use super::updates::final_uuid;
-use crate::api::mesos::discovery::no_leader;
-use crate::api::mesos::listener::{MesosListener, as_subscriber, error_response, require_token};
 use crate::control::admission::AdmittedJob;
 use crate::control::revocation::TrackedConnection;
 use crate::control::{Caller, Problem};
+use crate::discovery::no_leader;
 use crate::http::extract::{body_within, media_type};
 use crate::http::listener::ConnectionOwner;
 use crate::limits::{MESOS_CALL_BYTES_MAX, MESOS_STREAMS_MAX};
+use crate::listener::{MesosListener, as_subscriber, error_response, require_token};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::framework::FrameworkInfo;
 use crate::model::name::ProjectName;
@@ -65,7 +65,7 @@ fn check_media_types(headers: &HeaderMap) -> Result<(), Problem> {
 
 impl Scheduler {
     /// Responds to a request to the scheduler API.
-    pub(in crate::mesos) async fn handle(
+    pub(crate) async fn handle(
         &self,
         listener: &MesosListener,
         caller: Caller,
@@ -122,7 +122,7 @@ impl Scheduler {
     }
 
     /// Whether a request has the ID of an open stream.
-    pub(in crate::mesos) fn is_subscribed(&self, headers: &HeaderMap) -> bool {
+    pub(crate) fn is_subscribed(&self, headers: &HeaderMap) -> bool {
         self.subscription(headers).is_some()
     }
 

@@ -16,12 +16,12 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use tokio_util::task::AbortOnDropHandle;
 use tower_http::catch_panic::CatchPanicLayer;
 
-use super::discovery::{self, MasterAddress};
-use super::scheduler::Scheduler;
+use super::discovery::{self, MasterAddress, MesosDiscovery};
+use super::scheduler::{Scheduler, SchedulerLoop};
 use super::{SCHEDULER_PATH, reads};
+use crate::consensus::controller::Supervisor;
 use crate::control::caller::https_required;
 use crate::control::revocation::TrackedConnection;
 use crate::control::{Caller, Context, Problem};
@@ -46,13 +46,16 @@ pub(super) struct MesosListener {
     origins: Origins,
 }
 
-/// Serves Mesos' API until `context.stop`.
-pub fn serve_mesos(
-    listener: Listener,
+/// Serves Mesos' API until `context.stop`. Without a `port`, only removes what it has recorded.
+pub fn start(
+    port: Option<(Listener, MesosConfig)>,
     context: Context,
-    config: MesosConfig,
+    supervisor: Supervisor,
 ) -> BoxFuture<'static, ()> {
+    let config = port.as_ref().map(|(_, config)| config.clone());
+    supervisor.spawn(MesosDiscovery(context.consensus.clone(), config));
     Box::pin(async move {
+        let Some((listener, config)) = port else { return };
         let shared = Arc::new(MesosListener {
             context: context.clone(),
             scheduler: Scheduler::new(context.clone()),
@@ -61,7 +64,7 @@ pub fn serve_mesos(
             origins: Origins::new(&context).under_any_name(),
             config,
         });
-        let _scheduler = AbortOnDropHandle::new(tokio::spawn(shared.scheduler.clone().run()));
+        supervisor.spawn(SchedulerLoop(shared.scheduler.clone()));
         let mut router = Router::new();
         for prefix in ["", "/master"] {
             router = router.route(&format!("{prefix}{SCHEDULER_PATH}"), post(call));

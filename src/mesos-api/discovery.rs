@@ -67,7 +67,7 @@ pub(super) fn leader(consensus: &Consensus) -> Result<MasterAddress, Problem> {
 
 /// Records how this server is found. Runs also without the API, to remove what was recorded before.
 #[derive(Debug)]
-pub struct MesosDiscovery(pub Consensus, pub Option<MesosConfig>);
+pub(super) struct MesosDiscovery(pub(super) Consensus, pub(super) Option<MesosConfig>);
 
 impl MesosDiscovery {
     fn zk_path(&self) -> Option<&str> {

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+pub(super) use self::event_loop::SchedulerLoop;
 use self::subscriptions::Subscriptions;
 use crate::control::Context;
 use crate::model::framework::Offer;
