@@ -57,4 +57,5 @@ pub use orch_marathon_api as marathon_api;
 pub use orch_mesos_api as mesos_api;
 pub use orch_nats as nats;
 pub use orch_node as node;
+pub use orch_sources as sources;
 pub use orch_view as view;

@@ -76,7 +76,6 @@ mod secrets;
 mod servers;
 mod snapshot;
 mod socket;
-mod sources;
 mod submit;
 mod system;
 mod time;
@@ -89,7 +88,6 @@ mod zk;
 pub use self::openapi::openapi;
 pub use self::program::Upgrades;
 pub use self::router::{router, start};
-pub use self::sources::SourceController;
 pub use self::system::with_current_gauges;
 pub use self::zk::zk_settings;
 pub use crate::http::routes::Resources;
@@ -122,7 +120,6 @@ const RESOURCES: &[Resources] = &[
         time::ROUTES,
         usage::ROUTES,
     ],
-    sources::RESOURCES,
     topics::RESOURCES,
     variables::RESOURCES,
     volumes::RESOURCES,

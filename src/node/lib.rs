@@ -17,6 +17,7 @@ use orch_nats as nats;
 use orch_network as network;
 use orch_series as series;
 use orch_server as server;
+use orch_sources as sources;
 use orch_view as view;
 use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;

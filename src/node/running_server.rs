@@ -38,7 +38,9 @@ use crate::server::access::trust::TrustController;
 use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
 use crate::server::secrets::vault::{KeyLoader, Vault};
-use crate::{api, auth, consensus, marathon_api, mesos_api, net, server, zkserver, zookeeper};
+use crate::{
+    api, auth, consensus, marathon_api, mesos_api, net, server, sources, zkserver, zookeeper,
+};
 
 /// How long syncing the audit log may take when the server stops.
 const AUDIT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +48,7 @@ const AUDIT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The routes that other protocols add to the REST API.
-pub const ADDED_ROUTES: &[Resources] = &[marathon_api::RESOURCES];
+pub const ADDED_ROUTES: &[Resources] = &[marathon_api::RESOURCES, sources::RESOURCES];
 
 /// A running server.
 #[derive(Debug)]
@@ -319,7 +321,7 @@ impl Server {
             )
         });
         let upgrades = part.allow_upgrade.then(|| upgrades(&data_dir, clock.random(), stop));
-        supervisor.spawn(api::SourceController(context.clone()));
+        sources::start(context.clone(), &supervisor);
         if let Some(store) = store {
             supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
         }

@@ -24,7 +24,7 @@ const CONCURRENT_FETCHES: usize = 8;
 
 /// Polls and syncs all sources.
 #[derive(Debug)]
-pub struct SourceController(pub Context);
+pub(super) struct SourceController(pub(super) Context);
 
 impl Controller for SourceController {
     const NAME: &'static str = "sources";
