@@ -1,6 +1,7 @@
 //! Clusters with certificates and tokens: who gets in, who may do what, and how a running cluster
 //! becomes one.
 
+mod admission;
 mod audit;
 mod audit_details;
 mod becoming;

@@ -4,5 +4,5 @@ mod access;
 mod delivery;
 mod faults;
 mod files;
-mod fixture;
+pub mod fixture;
 mod ownership;
