@@ -26,7 +26,7 @@ fn token(holder: TokenHolder, since: Timestamp, end: Timestamp) -> Result<Arc<Ap
 }
 
 /// Whether such a token is still trusted: its issuer is unchanged, or its allocation has not ended.
-pub fn is_still_trusted(state: &State, holder: &TokenHolder, token: &ApiToken) -> bool {
+pub(crate) fn is_still_trusted(state: &State, holder: &TokenHolder, token: &ApiToken) -> bool {
     match holder {
         TokenHolder::User(user) => {
             let issuer = state.roles().issuer(&user.issuer);

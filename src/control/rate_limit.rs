@@ -112,7 +112,7 @@ impl ApiRateLimiter {
     }
 
     /// Counts a request of a caller.
-    pub fn check_caller(&self, who: &str, now: Duration) -> Result<(), Problem> {
+    pub(crate) fn check_caller(&self, who: &str, now: Duration) -> Result<(), Problem> {
         let max = self.limits().caller;
         self.take(RateKey::Caller(who.to_owned()), max, SECOND, now).map_err(|wait| {
             let what = format!("{who} sends more than {max} requests a second");
@@ -121,7 +121,7 @@ impl ApiRateLimiter {
     }
 
     /// Counts a request from an address.
-    pub fn check_address(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
+    pub(crate) fn check_address(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
         let (max, from) = (self.limits().address, host(from));
         self.take(RateKey::Address(from), max, SECOND, now).map_err(|wait| {
             let what = format!("{from} sends more than {max} requests a second");
@@ -130,7 +130,7 @@ impl ApiRateLimiter {
     }
 
     /// Counts a failed login from an address.
-    pub fn count_failed_login(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
+    pub(crate) fn count_failed_login(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
         let (max, from) = (self.limits().failed_logins, host(from));
         self.take(RateKey::Failures(from), max, MINUTE, now).map_err(|wait| {
             let what = format!("{from} has failed to log in more than {max} times a minute");

@@ -118,7 +118,7 @@ pub struct ApiConnectionInfo {
 }
 
 /// Performs the TLS handshake, if this server has a certificate. A plaintext client is served too,
-/// so that `guard` can return a useful error.
+/// so that a handler can return a useful error.
 async fn accept_tls(
     stream: Connection,
     from: SocketAddr,

@@ -100,7 +100,7 @@ pub fn start(
 struct Announcement(Arc<MarathonListener>);
 
 impl Controller for Announcement {
-    const NAME: &'static str = "marathon_address";
+    const NAME: &'static str = "marathon-address";
     const SCOPE: Scope = Scope::EveryServer;
 
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {

@@ -120,7 +120,7 @@ pub fn is_steady(state: &State, job: &Job, alloc: &Allocation) -> bool {
 }
 
 /// How many more replicas of a job may be placed now: batch jobs have a limit.
-pub fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
+pub(crate) fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
     match job.spec().kind {
         JobKind::Batch { parallelism, .. } => {
             let live = state.allocs_of(id).filter(|alloc| !alloc.ended()).count();
@@ -165,7 +165,10 @@ fn of_system(state: &State, id: &JobId, job: &Job) -> Vec<AllocationEntry> {
 }
 
 /// The nodes that a system job should run on.
-pub fn target_nodes<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = &'s NodeName> {
+pub(crate) fn target_nodes<'s>(
+    state: &'s State,
+    job: &'s Job,
+) -> impl Iterator<Item = &'s NodeName> {
     let active = job.active();
     state
         .nodes()
@@ -320,7 +323,7 @@ pub fn message(alloc: &Allocation) -> String {
 }
 
 /// Its tasks, in the order of the job file.
-pub fn ordered_tasks<'s>(
+pub(crate) fn ordered_tasks<'s>(
     state: &'s State,
     alloc: &'s Allocation,
 ) -> impl Iterator<Item = (&'s TaskName, &'s TaskState)> {

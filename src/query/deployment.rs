@@ -93,7 +93,7 @@ fn needs_promotion(
 }
 
 /// Warnings about steps that would have no effect, or would pause a deployment.
-pub fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+pub(crate) fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let Some(update) = &spec.update.steps else { return Vec::new() };
     let mut warnings = Vec::new();
     let has_traffic = update.steps.iter().any(|step| matches!(step, UpdateStep::Traffic(_)));

@@ -81,7 +81,7 @@ pub fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) -> Incide
 }
 
 /// A warning if the metrics of running tasks can't be read.
-pub fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
+pub(crate) fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
     let mut failing = state.live_of(id).filter(|alloc| alloc.is_active()).filter_map(|alloc| {
         let mut running = alloc.tasks.values().filter(|task| task.phase == TaskPhase::Running);
         Some((alloc.index, &running.find(|task| !task.scrape_error.is_empty())?.scrape_error))

@@ -439,7 +439,12 @@ fn of_failed_batch<'s>(
 }
 
 /// The last failure of each replica that ran a version and did not work.
-pub fn failures_of_version(state: &State, id: &JobId, job: &Job, version: u64) -> Vec<Failure> {
+pub(crate) fn failures_of_version(
+    state: &State,
+    id: &JobId,
+    job: &Job,
+    version: u64,
+) -> Vec<Failure> {
     let mut last = BTreeMap::new();
     for alloc in state.allocs_of(id).filter(|alloc| allocation::runs_version(job, alloc, version)) {
         let has_diagnostics =

@@ -11,25 +11,29 @@ const FILE_LINES_MAX: usize = 800;
 const MOD_LINES_MAX: usize = 150;
 
 /// In these packages none of these words stands in code.
-const ABSENCES: &[(&[&str], &[&str], &str)] = &[(
-    &["model", "jobfile", "jute", "mesos", "msgpack", "state", "planner"],
-    &[
-        "tokio",
-        "std::fs",
-        "File::open",
-        "std::env",
-        "std::process",
-        "TcpStream",
-        "TcpListener",
-        "UdpSocket",
-        "SystemTime",
-        "Instant::now",
-        "HashMap",
-        "HashSet",
-        "rand",
-    ],
-    "the core is pure: no clock, file, socket, randomness or hash-map order",
-)];
+const ABSENCES: &[(&[&str], &[&str], &str)] = &[
+    (&["control", "query"], &["axum"], "what all protocols share knows no web framework"),
+    (&["control", "http"], &["task_local"], "the caller is passed to what needs it"),
+    (
+        &["model", "jobfile", "jute", "mesos", "msgpack", "state", "planner"],
+        &[
+            "tokio",
+            "std::fs",
+            "File::open",
+            "std::env",
+            "std::process",
+            "TcpStream",
+            "TcpListener",
+            "UdpSocket",
+            "SystemTime",
+            "Instant::now",
+            "HashMap",
+            "HashSet",
+            "rand",
+        ],
+        "the core is pure: no clock, file, socket, randomness or hash-map order",
+    ),
+];
 
 /// These packages don't build on those, not even by way of others.
 const APART: &[(&str, &[&str], &str)] = &[
@@ -48,8 +52,13 @@ const APART: &[(&str, &[&str], &str)] = &[
     ("consensus", &["planner"], "consensus carries commands and makes none"),
     ("mesos", &["state"], "calls and events are translated without the cluster's state"),
     ("server", &["agent"], "servers and agents meet on the wire alone"),
-    ("api", &["agent"], "servers and agents meet on the wire alone"),
 ];
+
+/// Each serves one protocol, and builds on no other, nor on the agent.
+const PROTOCOLS: &[&str] = &["api", "marathon-api", "mesos-api", "nats", "sources", "zkserver"];
+
+/// What the protocols share, which knows none of them.
+const SHARED: &[&str] = &["control", "http", "query"];
 
 /// These words stand in code of these places alone.
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
@@ -90,15 +99,15 @@ const PHRASES: &[&str] =
 
 /// Names that are stored or sent, and so can't change, and where they may stand.
 const SERIALIZED: &[(&str, &[&str])] = &[
-    ("Heard", &["api", "state", "zkserver/import"]),
+    ("Heard", &["api", "control/audit", "state", "zkserver/import"]),
     ("heard", &["api/zk", "cli/migration/zk", "state/znodes", "view/zk"]),
     ("heard_at", &["api/zk", "cli/migration/zk", "state", "view"]),
     ("heard_ms_ago", &["api/zk", "cli/migration/zk", "view"]),
-    ("last_heard", &["api", "cli", "view"]),
+    ("last_heard", &["api", "cli", "query", "view"]),
     ("Look", &["agent/session_files", "api/files"]),
     ("look", &["api/files", "cli/observe/cp", "view/query"]),
     ("most", &["bench/tables", "bench/workflow"]),
-    ("Told", &["api", "server/runs", "state"]),
+    ("Told", &["api", "control/audit", "query", "server/runs", "state"]),
     ("untold", &["state/runs"]),
 ];
 
@@ -192,6 +201,15 @@ fn packages_that_must_not_know_each_other_do_not() {
             faults.push(format!("src/{package}/Cargo.toml: builds on {other}: {why}"));
         }
     }
+    for package in PROTOCOLS.iter().chain(SHARED) {
+        let below = builds_on(package);
+        for other in PROTOCOLS.iter().chain(&["agent"]).filter(|other| below.contains(**other)) {
+            // The routes below /v1/zk are those of ZooKeeper's import.
+            if (*package, *other) != ("api", "zkserver") {
+                faults.push(format!("src/{package}/Cargo.toml: builds on {other}"));
+            }
+        }
+    }
     none(&faults);
     // A dependency by way of other packages is found.
     assert!(!names("backup").contains("jute") && builds_on("backup").contains("jute"));
@@ -205,7 +223,7 @@ fn every_package_is_in_the_list() {
     // Only openraft uses `histogram`.
     let missing = packages.iter().filter(|package| {
         !["lib", "main", "histogram"].contains(&package.as_str())
-            && !lib.contains(&format!("orch_{package}"))
+            && !lib.contains(&format!("orch_{}", package.replace('-', "_")))
     });
     none(&missing.map(|package| format!("src/lib.rs does not list {package}")).collect::<Vec<_>>());
 }

@@ -60,7 +60,7 @@ impl AuditRecord {
     }
 
     /// Records the caller of a request whose credential only its handler can check.
-    pub fn set_caller(&self, who: &str) {
+    pub(crate) fn set_caller(&self, who: &str) {
         self.with(|facts| facts.caller = Some(who.to_owned()));
     }
 
@@ -93,7 +93,7 @@ pub enum JobVersions {
 }
 
 /// Records what a request is about to change: its client may not wait for the outcome.
-pub fn record_proposal(record: &AuditRecord, command: &Command) -> JobVersions {
+pub(crate) fn record_proposal(record: &AuditRecord, command: &Command) -> JobVersions {
     if record.with(|facts| facts.has_attempted_change = true).is_none() {
         return JobVersions::Known(Vec::new());
     }
@@ -120,7 +120,7 @@ fn audited_job(id: &JobId, version: u64) -> AuditedJob {
 }
 
 /// Records what a request has changed.
-pub fn record_commit(record: &AuditRecord, jobs: JobVersions, committed: &CommittedReply) {
+pub(crate) fn record_commit(record: &AuditRecord, jobs: JobVersions, committed: &CommittedReply) {
     record.with(|done| {
         done.index = Some(match &committed.reply {
             Reply::Variable { index } => *index,

@@ -27,7 +27,7 @@ const FAILOVER_BATCH: usize = 64;
 pub(crate) struct SchedulerLoop(pub(crate) Arc<Scheduler>);
 
 impl Controller for SchedulerLoop {
-    const NAME: &'static str = "mesos_scheduler";
+    const NAME: &'static str = "mesos-scheduler";
     const SCOPE: Scope = Scope::EveryServer;
 
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
