@@ -3,7 +3,7 @@
 /// Modules of `env` that are also named without it.
 const SHORT_NAMES: [&str; 5] = ["archive", "clock", "fault", "net", "observe"];
 
-/// Modules that log, by their names in release 0.2.0 and today.
+/// Modules that log, by their names in earlier releases and today.
 const FORMER_NAMES: &[(&str, &str)] = &[
     ("agent::earlier", "agent::recovery"),
     ("agent::keeper", "agent::event_loop"),
@@ -20,9 +20,15 @@ const FORMER_NAMES: &[(&str, &str)] = &[
     ("agent::steps", "agent::runs"),
     ("agent::steps::attend", "agent::runs::watchdog"),
     ("api::blocks", "api::streamed_body"),
-    ("api::guard::measure", "api::guard::request_metrics"),
+    ("api::guard::access", "api::authorize"),
+    ("api::guard::measure", "http::request_metrics"),
+    ("api::guard::request_metrics", "http::request_metrics"),
     ("api::history", "api::measurements"),
     ("api::logs::past", "api::logs::expired"),
+    ("api::mesos", "mesos_api"),
+    ("api::serve", "http::listener"),
+    ("api::sources", "sources"),
+    ("api::variables::schema", "control::admission::schema"),
     ("cli::dev", "cli::cluster::dev"),
     ("cli::settings", "cli::cluster::settings"),
     ("cli::start", "cli::cluster::start"),
@@ -137,6 +143,8 @@ mod tests {
             ("orch::zookeeper=debug", "orch_zookeeper::observer", true),
             ("orch::zookeeper=debug", driver, false),
             ("orch::zookeeper::hub=off,orch::zookeeper=debug", "orch_zkserver::hub", false),
+            ("orch::api=debug", "orch_http::request_metrics", true),
+            ("orch::api=debug", "orch_mesos_api::discovery", true),
             ("orch::migrate", driver, true),
             ("orch::migrate::zookeeper=debug,orch::migrate=off", driver, true),
         ] {
@@ -153,8 +161,8 @@ mod tests {
     fn each_former_name_leads_to_a_module() {
         assert!(FORMER_NAMES.is_sorted());
         for (_, now) in FORMER_NAMES {
-            let path =
-                Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(now.replace("::", "/"));
+            let module = now.replace("_api", "-api").replace("::", "/");
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(module);
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{now}");
         }
     }
