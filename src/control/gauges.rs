@@ -1,6 +1,6 @@
 //! Gauges that other parts of the server compute for each scrape, and the expiry of certificates.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use crate::auth::client::Authorities;
 use crate::auth::identity::{expiries, validity};
@@ -25,7 +25,7 @@ impl std::fmt::Debug for GaugeSources {
 impl GaugeSources {
     /// Adds a callback; it may read files.
     pub fn add(&self, source: impl Fn(&Metrics, &State) + Send + 'static) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(source));
+        self.0.lock().push(Box::new(source));
     }
 
     /// Sets the gauges, and calls `read`. One scrape at a time, since each removes series first.
@@ -35,7 +35,7 @@ impl GaugeSources {
         (state, now): (&State, Timestamp),
         read: impl FnOnce() -> T,
     ) -> T {
-        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.0.lock();
         metrics.certificate_expiry.reset();
         export_from_state(metrics, state, now);
         metrics.pool_wanted_nodes.reset();

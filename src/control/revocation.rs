@@ -4,10 +4,11 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
@@ -58,7 +59,7 @@ impl ConnectionRegistry {
     /// Registers a connection, until it is dropped.
     pub fn register(&self) -> Arc<TrackedConnection> {
         let tracked = Arc::new(TrackedConnection::default());
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&tracked));
+        self.0.lock().push(Arc::downgrade(&tracked));
         tracked
     }
 
@@ -76,7 +77,7 @@ impl ConnectionRegistry {
     }
 
     fn check(&self, state: &State, now: Timestamp) {
-        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.0.lock();
         connections.retain(|tracked| {
             let Some(tracked) = tracked.upgrade() else { return false };
             if !tracked.is_valid(state, now) {
@@ -100,7 +101,7 @@ impl TrackedConnection {
 
     /// Records the token of a request.
     pub fn record_token(&self, token: &Arc<ApiToken>, caller: &Caller) {
-        let mut used_tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used_tokens = self.tokens.lock();
         let is_same = |known: &Arc<ApiToken>| {
             Arc::ptr_eq(known, token)
                 || known == token
@@ -124,7 +125,7 @@ impl TrackedConnection {
     }
 
     pub fn is_valid(&self, state: &State, now: Timestamp) -> bool {
-        let used_tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let used_tokens = self.tokens.lock();
         used_tokens.iter().all(|UsedToken { token, roles, granted }| {
             let has = state.projects().memberships(&token.name);
             let is_kept = |(project, role)| has.and_then(|has| has.get(project)) == Some(role);

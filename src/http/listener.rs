@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{self, Poll};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use axum::extract::Request;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -45,11 +46,11 @@ pub struct ConnectionOwner(Arc<Mutex<Option<Weak<dyn Any + Send + Sync>>>>);
 impl ConnectionOwner {
     /// Keeps the connection open for as long as `owner` exists.
     pub fn set(&self, owner: Weak<impl Any + Send + Sync>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(owner);
+        *self.0.lock() = Some(owner);
     }
 
     fn exists(&self) -> bool {
-        let owner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let owner = self.0.lock();
         owner.as_ref().is_some_and(|owner| owner.strong_count() > 0)
     }
 }

@@ -1,6 +1,6 @@
 //! The listener of Marathon's API, and its middleware: authentication and origin check.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::Router;
@@ -11,6 +11,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tower_http::catch_panic::CatchPanicLayer;
 
 use super::reply::MarathonError;
@@ -205,7 +206,7 @@ impl MarathonListener {
                 *known == from && call.role == role && at.since(call.at) < RECORD_INTERVAL
             },
         );
-        let mut last = self.recorded_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.recorded_at.lock();
         if is_known || at.since(*last) < MIN_RECORD_GAP {
             return None;
         }

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use axum::extract::ws::Utf8Bytes;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -71,7 +72,7 @@ impl LiveHub {
         context: &Context,
         key: ViewKey,
     ) -> watch::Receiver<Arc<ViewRevision>> {
-        let mut views = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut views = self.0.lock();
         if let Some(revisions) = views.get(&key).and_then(Weak::upgrade) {
             return revisions.subscribe();
         }
@@ -84,7 +85,7 @@ impl LiveHub {
 
     /// Removes a view that has no viewers any more.
     fn remove_if_unused(&self, key: &ViewKey, revisions: &Sender) -> bool {
-        let mut views = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut views = self.0.lock();
         let unseen = revisions.receiver_count() == 0;
         if unseen && let Entry::Occupied(view) = views.entry(key.clone()) {
             view.remove();

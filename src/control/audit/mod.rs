@@ -14,9 +14,10 @@ use crate::model::name::JobId;
 use crate::state::marathon::MarathonChange;
 use crate::state::{Command, Reply};
 use crate::view::audit::AuditedJob;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// What a request has done so far, for its row; also if its client closes the connection. The default
 /// records nothing: without an audit log, and for the server's own work.
@@ -46,7 +47,7 @@ impl AuditRecord {
 
     /// Reads or changes the facts; none if nothing is recorded.
     pub fn with<T>(&self, change: impl FnOnce(&mut AuditFacts) -> T) -> Option<T> {
-        Some(change(&mut self.0.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner)))
+        Some(change(&mut self.0.as_ref()?.lock()))
     }
 
     /// Records that the request has passed all authorization checks.

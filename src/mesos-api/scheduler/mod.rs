@@ -10,8 +10,9 @@ mod stream;
 mod subscriptions;
 mod updates;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 pub(super) use self::event_loop::SchedulerLoop;
@@ -41,7 +42,7 @@ impl Scheduler {
     }
 
     fn lock(&self) -> MutexGuard<'_, Subscriptions> {
-        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.subscriptions.lock()
     }
 
     fn state(&self) -> Arc<State> {
