@@ -32,6 +32,7 @@ use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
 use crate::query::event::EventFilter;
+use crate::query::event::kept_events;
 use crate::state::query::EventsGone;
 use crate::state::{EventRecord, State as ClusterState};
 
@@ -157,11 +158,6 @@ fn since(query: &EventsQuery, headers: &HeaderMap) -> Result<Option<u64>, Proble
     // A browser reconnects with the original URL and adds this header.
     let index = header.to_str().ok().and_then(|text| text.trim().parse().ok());
     index.map(Some).ok_or_else(|| Problem::bad_request("Last-Event-ID must be an event's index"))
-}
-
-/// All events that have not expired, oldest first.
-pub(crate) fn kept_events(state: &ClusterState) -> Vec<Arc<EventRecord>> {
-    state.events_after(0).or_else(|gone| state.events_after(gone.oldest)).unwrap_or_default()
 }
 
 /// The last event before a time.

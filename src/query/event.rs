@@ -1,5 +1,7 @@
 //! Converts events to the API's JSON type, and filters them.
 
+use std::sync::Arc;
+
 use crate::control::ProjectScope;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::name::{JobId, NodeName};
@@ -13,7 +15,7 @@ use crate::query::job::change_name;
 use crate::state::alerts::AlertEvent;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange, PlanEvent,
-    PolicyEvent, ProjectEvent, RunEvent, row_event,
+    PolicyEvent, ProjectEvent, RunEvent, State, row_event,
 };
 use crate::view::event::EventRow;
 use crate::view::reason::Render;
@@ -363,4 +365,9 @@ fn node_change_name(change: NodeChange) -> &'static str {
         NodeChange::Draining => "draining",
         NodeChange::Removed => "removed",
     }
+}
+
+/// All events that have not expired, oldest first.
+pub fn kept_events(state: &State) -> Vec<Arc<EventRecord>> {
+    state.events_after(0).or_else(|gone| state.events_after(gone.oldest)).unwrap_or_default()
 }

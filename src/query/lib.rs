@@ -1,16 +1,20 @@
-//! Converts the state to the API's JSON types, with pure functions. Knows no protocol.
+//! Answers for every protocol: the state as the API's JSON types, by pure functions; `logs`,
+//! `measurements`, and the `advice` from those.
 
 use crate as query;
 use orch_control as control;
+use orch_env as env;
 use orch_jobfile as jobfile;
 use orch_model as model;
 use orch_model::limits;
 use orch_planner as planner;
 use orch_rpc as rpc;
+use orch_series as series;
 use orch_server as server;
 use orch_state as state;
 use orch_view as view;
 
+pub mod advice;
 pub mod allocation;
 pub mod apps;
 pub mod prices;
@@ -27,6 +31,8 @@ pub mod graph;
 pub mod image;
 pub mod job;
 pub mod incident;
+pub mod logs;
+pub mod measurements;
 pub mod network_warnings;
 pub mod volume_warnings;
 pub mod node;

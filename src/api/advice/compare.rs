@@ -3,14 +3,14 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 
-use super::windows::{DAY_MS, HOUR_MS, Windows};
-use crate::api::measurements::reader::{history, report};
 use crate::api::projects::usage::{COMPONENTS, cost};
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::Params;
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
+use crate::query::advice::windows::{DAY_MS, HOUR_MS, Windows};
+use crate::query::measurements::{history, report};
 use crate::query::prices::prices;
 use crate::series::analysis::forecast::{mean, present, steady_slope};
 use crate::view::advice::{ComparedProject, ComparisonQuery, ProjectComparison};

@@ -3,10 +3,6 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 
-use super::capacity;
-use super::jobs::{JobAdvisor, JobSeries};
-use super::windows::{DAY_MS, Windows, format_days};
-use crate::api::measurements::reader::{history, report};
 use crate::control::{Caller, Context, Problem, ProjectScope};
 use crate::http::extract::{ListScope, Params};
 use crate::http::reply::ProblemResponse;
@@ -15,16 +11,19 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
+use crate::query::advice::capacity;
+use crate::query::advice::jobs::{JobAdvisor, JobSeries};
+use crate::query::advice::windows::{DAY_MS, TOO_LITTLE_HISTORY, Windows, format_saving};
+use crate::query::measurements::{history, report};
 use crate::query::prices::prices;
 use crate::series::analysis::sizing::WINDOW_MS;
 use crate::state::Job;
-use crate::view::advice::{AdviceQuery, AdviceReport, AdviceRow};
+use crate::view::advice::{AdviceQuery, AdviceReport};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_advice, Read, Job, List)];
 
 /// Jobs whose series are read together.
 const JOBS_PER_QUERY: usize = 32;
-const TOO_LITTLE_HISTORY: &str = "too_little_history";
 
 fn duration(name: &str, text: Option<&str>, default: i64) -> Result<i64, Problem> {
     let Some(text) = text else { return Ok(default) };
@@ -128,22 +127,6 @@ pub(super) async fn read_advice(
         Ok(found)
     });
     Ok(Json(done.await?))
-}
-
-/// The row in place of advice that would rest on less than `min_days`.
-pub(super) fn too_little_history(row: AdviceRow, min_days: f64) -> AdviceRow {
-    // A window counts from its first sample.
-    let window = WINDOW_MS as f64 / DAY_MS as f64;
-    let bound = if row.days < 1.5 * window { "at most " } else { "" };
-    let (has, needs) = (format_days(row.days.max(window)), format_days(min_days));
-    let message = format!("too little history: {bound}{has} measured, {needs} needed");
-    AdviceRow { kind: TOO_LITTLE_HISTORY.to_owned(), message, ..row }
-}
-
-/// For example `saves 3.20 EUR a month`.
-pub(super) fn format_saving(saving: f64, currency: &str) -> String {
-    let money = format!("{:.2} {currency}", saving.abs());
-    format!("{} {} a month", if saving < 0.0 { "adds" } else { "saves" }, money.trim_end())
 }
 
 fn summary(found: &AdviceReport, jobs: usize) -> String {

@@ -7,7 +7,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 
-use crate::api::measurements::reader::{history, millis, run_in_queue};
 use crate::api::submit::JobFileBody;
 use crate::control::admission::check_exists;
 use crate::control::work_queues::{READ_TIMEOUT, panicked, timed_out};
@@ -19,6 +18,7 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::alert::RuleFile;
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
+use crate::query::measurements::{history, millis, run_in_queue};
 use crate::server::MetricsReader;
 use crate::server::alerts::builtin::RULES;
 use crate::server::alerts::{missing_metrics, replay};

@@ -1,16 +1,8 @@
-//! The output of tasks. Start at `routes`; `selector` selects the allocations, `merge` orders their
-//! lines by time, `expired` finds allocations that are no longer in the state, `fallback` has what
-//! is known of output that can't be read. `access_log` searches the logs of proxies. `search` reads
-//! all jobs of a `scope`, and keeps their first or last lines in a `window`.
+//! The output of tasks. Start at `routes`; `search` reads many jobs, `access_log` the logs of
+//! proxies. `query/logs` finds and merges the lines.
 
 mod access_log;
-mod selector;
-mod merge;
-mod expired;
-mod fallback;
-mod scope;
 mod search;
-mod window;
 pub(super) mod routes;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources =

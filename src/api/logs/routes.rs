@@ -15,11 +15,6 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::expired::ExpiredAllocation;
-use super::fallback::{FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted};
-use super::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
-use super::scope::{LogScope, readable_since};
-use super::selector::LogSelector;
 use crate::api::streamed_body::abort_unless_complete;
 use crate::api::view::allocation::LogLine;
 use crate::api::view::logs::{AllocationLogs, COMPARISONS_HEADER, JobLogs};
@@ -32,12 +27,19 @@ use crate::limits::{
     API_LOG_SOURCES_MAX, ENDED_ALLOCATION_KEPT_MS, LOG_CONTEXT_LINES_MAX, LOG_TAIL_LINES_MAX,
 };
 use crate::model::allocation::{AllocStatus, Allocation};
-use crate::model::job::{JobKind, JobSpec};
+use crate::model::job::JobSpec;
 use crate::model::log_match::FieldCondition;
 use crate::model::name::{AllocId, JobId, JobName, TaskName};
 use crate::model::node::NodeState;
 use crate::model::pattern::Pattern;
 use crate::model::time::{Millis, Timestamp};
+use crate::query::logs::expired::ExpiredAllocation;
+use crate::query::logs::fallback::{
+    FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted,
+};
+use crate::query::logs::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
+use crate::query::logs::scope::{LogScope, readable_since, task_names};
+use crate::query::logs::selector::LogSelector;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{LogCursor, LogField, LogsRequest, SessionRequest};
 use crate::server::{SessionChannels, SessionError};
@@ -248,16 +250,6 @@ impl LogOptions {
             forgotten: false,
         }
     }
-}
-
-/// The names of a job's tasks, including those of its steps.
-pub(super) fn task_names(spec: &JobSpec) -> Vec<&str> {
-    if spec.kind == JobKind::Framework {
-        return vec![spec.name.as_str()];
-    }
-    let steps = spec.workflow.iter().flat_map(|workflow| workflow.tasks());
-    let tasks = spec.tasks.iter().chain(steps.flat_map(|step| &step.tasks));
-    tasks.map(|task| task.name.as_str()).collect()
 }
 
 /// The logs of one allocation.

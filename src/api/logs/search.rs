@@ -18,11 +18,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{Mutex, mpsc};
 
-use super::expired::ExpiredAllocation;
-use super::merge::{LogMerger, ReplicaLogSource};
 use super::routes::{FollowTarget, FollowedJobs, LogFeed, LogOptions, encode, ndjson_response};
-use super::scope::LogScope;
-use super::window::{LineLimit, LogWindow};
 use crate::api::view::allocation::LogLine;
 use crate::api::view::logs::{AllocationLogs, SearchLogs};
 use crate::control::{Caller, Context, Problem};
@@ -35,6 +31,10 @@ use crate::limits::{
 use crate::model::allocation::Allocation;
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
+use crate::query::logs::expired::ExpiredAllocation;
+use crate::query::logs::merge::{LogMerger, ReplicaLogSource};
+use crate::query::logs::scope::LogScope;
+use crate::query::logs::window::{LineLimit, LogWindow};
 use crate::state::State as ClusterState;
 
 pub(crate) const ROUTES: &[Route] = &[route!(search_logs, Logs, Job, Body).audited()];

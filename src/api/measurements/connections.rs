@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::reader::{MetricsQueryError, MetricsReader};
 use crate::api::view::map::MapConnection;
 use crate::control::{Problem, ProjectScope};
+use crate::query::measurements::{MetricsQueryError, MetricsReader};
 use crate::series::Labels;
 use crate::series::names::{
     CLOSED, CONNECTION_SOURCE, CONNECTIONS, INSTANCE, JOB, PROJECT, PROXY_CALLERS,

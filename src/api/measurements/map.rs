@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
 use super::connections::connections;
-use super::reader::{MetricsReader, millis, report};
 use crate::api::view::map::{MapConnection, MapNode, MapReplica, MapReply};
 use crate::api::view::query::ReadMap;
 use crate::api::view::time::Time;
@@ -17,6 +16,7 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Timestamp;
+use crate::query::measurements::{MetricsReader, millis, report};
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NODE, PROJECT, REPLICA};
 use crate::series::{GRID_MS, Labels};
 

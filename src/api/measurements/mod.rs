@@ -1,6 +1,5 @@
 //! Past measurements and cluster states, through PromQL and as JSON.
 
-pub(super) mod reader;
 mod anomalies;
 mod connections;
 mod encode;

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use super::encode::EncodedResponse;
 use super::metadata::by_metric;
-use super::reader::{MetricsQueryError, MetricsReader, history, millis, run_in_queue};
 use crate::api::view::query::{PromQuery, PromRange, PromSeries};
 use crate::api::view::time::Time;
 use crate::control::work_queues::{READ_TIMEOUT, panicked};
@@ -23,6 +22,7 @@ use crate::http::routes::{Route, route};
 use crate::limits::API_SMALL_BODY_BYTES;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Millis;
+use crate::query::measurements::{MetricsQueryError, MetricsReader, history, millis, run_in_queue};
 use crate::series::promql::{Query, QueryError, QueryResult, QuerySteps};
 use crate::series::{Matcher, QueryBudget, SeriesSelection, names};
 

@@ -6,7 +6,6 @@ use axum::Json;
 use axum::extract::State;
 
 use super::map::parse_past_time;
-use super::reader::{MetricsReader, millis, report};
 use crate::api::view::query::ReadServices;
 use crate::api::view::usage::{ServiceUse, ServicesReply};
 use crate::control::{Context, Problem, ProjectScope};
@@ -15,6 +14,7 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::time::Timestamp;
+use crate::query::measurements::{MetricsReader, millis, report};
 use crate::series::names::{
     JOB, PORT, PROJECT, PROXY_ACTIVE, PROXY_CONNECTIONS, PROXY_REQUESTS, PROXY_RETRIES,
     PROXY_SECONDS_BUCKET,

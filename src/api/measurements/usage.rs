@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::map::{ENDED, has_ended, latest, parse_past_time};
-use super::reader::{self, MetricsQueryError, millis, report};
 use crate::api::view::Resources;
 use crate::api::view::node::NodeUsage;
 use crate::api::view::query::UsageQuery;
@@ -12,6 +11,8 @@ use crate::control::{Context, Problem, ProjectScope};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::name::JobName;
 use crate::model::time::Timestamp;
+use crate::query::measurements::MetricsReader;
+use crate::query::measurements::{MetricsQueryError, millis, report};
 use crate::series::names::{
     ALLOCATION, INSTANCE, JOB, NAME, NODE, NODE_CPU_USED, PROJECT, REPLICA, TASK,
 };
@@ -40,7 +41,7 @@ impl UsageFilter {
 }
 
 struct UsageReader {
-    metrics: reader::MetricsReader,
+    metrics: MetricsReader,
     at: i64,
 }
 

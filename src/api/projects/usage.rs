@@ -8,14 +8,14 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
 use crate::api::measurements::map::parse_past_time;
-use crate::api::measurements::reader::{history, millis, report};
 use crate::control::{Context, Problem};
 use crate::http::extract::{Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
-use crate::query::prices::prices;
+use crate::query::measurements::{history, millis, report};
+use crate::query::prices::{GIB, prices};
 use crate::series::GRID_MS;
 use crate::series::names::{JOB, PROJECT, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
 use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
@@ -23,7 +23,6 @@ use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
 pub(crate) const ROUTES: &[Route] = &[route!(read_project_usage, Read, Project, Named)];
 
 const MONTH: Millis = Millis::from_secs(30 * 24 * 3600);
-pub(crate) const GIB: f64 = (1_u64 << 30) as f64;
 /// The hours that one measurement stands for.
 const HOURS_PER_SAMPLE: f64 = GRID_MS as f64 / 3_600_000.0;
 

@@ -52,7 +52,7 @@ async fn change(
     if let VariableEdit::Put { value, .. } = &change.edit
         && change.key == (Layer::Cluster, VariablePath::prices())
     {
-        read_prices(value).map_err(Problem::invalid)?;
+        read_prices(value)?;
     }
     let layer = &change.key.0;
     let (mut needs_check, mut contended) = {

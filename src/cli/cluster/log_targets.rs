@@ -24,7 +24,7 @@ const FORMER_NAMES: &[(&str, &str)] = &[
     ("api::guard::measure", "http::request_metrics"),
     ("api::guard::request_metrics", "http::request_metrics"),
     ("api::history", "api::measurements"),
-    ("api::logs::past", "api::logs::expired"),
+    ("api::logs::past", "query::logs::expired"),
     ("api::mesos", "mesos_api"),
     ("api::serve", "http::listener"),
     ("api::sources", "sources"),

@@ -1,11 +1,10 @@
 //! When reservations will reach a project's quota, or the cluster's capacity.
 
-use super::report::too_little_history;
-use super::windows::{DAY_MS, HOUR_MS, Windows, format_days};
-use crate::api::measurements::reader::{MetricsQueryError, MetricsReader};
 use crate::model::name::ProjectName;
 use crate::model::quota::{Measure, QuotaUsage};
 use crate::model::time::Timestamp;
+use crate::query::advice::windows::{DAY_MS, HOUR_MS, Windows, format_days, too_little_history};
+use crate::query::measurements::{MetricsQueryError, MetricsReader};
 use crate::series::GRID_MS;
 use crate::series::analysis::sizing::{WINDOW_MS, days_until_full};
 use crate::series::names::{RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
@@ -36,7 +35,7 @@ fn fill(state: &State, project: Option<&ProjectName>, measure: Measure) -> Optio
 }
 
 /// The rows of a project's quota; without a project, of the cluster.
-pub(super) async fn advise(
+pub async fn advise(
     reader: &mut MetricsReader,
     state: &State,
     project: Option<ProjectName>,

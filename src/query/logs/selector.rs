@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::http::StatusCode;
+use http::StatusCode;
 
 use crate::control::Problem;
 use crate::limits::ENDED_ALLOCATIONS_KEPT_PER_REPLICA;
@@ -21,15 +21,15 @@ const FRAMEWORK_TASKS_READ: usize = 20;
 
 /// Which allocations of a job are read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct LogSelector {
+pub struct LogSelector {
     /// Only this replica.
-    pub(super) index: Option<u32>,
+    pub index: Option<u32>,
     /// Only those that run this version, ended ones too.
-    pub(super) version: Option<u64>,
+    pub version: Option<u64>,
     /// Ended ones that were replaced, too.
-    pub(super) all: bool,
+    pub all: bool,
     /// Those that have ended since then, too.
-    pub(super) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
 }
 
 impl LogSelector {
@@ -37,7 +37,7 @@ impl LogSelector {
     ///
     /// # Errors
     /// If not.
-    pub(super) fn check(&self, id: &JobId, job: &Job) -> Result<(), Problem> {
+    pub fn check(&self, id: &JobId, job: &Job) -> Result<(), Problem> {
         let newest = job.current().version;
         match self.version {
             Some(version) if version == 0 || version > newest => {
@@ -49,7 +49,7 @@ impl LogSelector {
     }
 
     /// For a workflow without a run, the last one; and always all of its steps.
-    pub(super) fn of_run(self, state: &State, id: &JobId, job: &Job) -> Self {
+    pub fn of_run(self, state: &State, id: &JobId, job: &Job) -> Self {
         if job.spec().kind != JobKind::Workflow {
             return self;
         }
@@ -58,17 +58,17 @@ impl LogSelector {
     }
 
     /// With a time, also those that have ended since then.
-    pub(super) fn since(self, since: Option<Timestamp>) -> Self {
+    pub fn since(self, since: Option<Timestamp>) -> Self {
         Self { since, ..self }
     }
 
     /// Whether a job may still get allocations to read.
-    pub(super) fn expects_more(&self, job: &Job) -> bool {
+    pub fn expects_more(&self, job: &Job) -> bool {
         job.active() && self.version.is_none_or(|version| job.runs_current(version))
     }
 
     /// Whether it is of the requested replica and version.
-    pub(super) fn matches(&self, job: &Job, alloc: &Allocation) -> bool {
+    pub fn matches(&self, job: &Job, alloc: &Allocation) -> bool {
         self.index.is_none_or(|index| alloc.index == index)
             && self.version.is_none_or(|version| runs_version(job, alloc, version))
     }
@@ -78,7 +78,7 @@ impl LogSelector {
     ///
     /// # Errors
     /// If there is none, with the reason.
-    pub(super) fn allocations(
+    pub fn allocations(
         &self,
         state: &State,
         id: &JobId,

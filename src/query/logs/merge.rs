@@ -5,14 +5,14 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::fallback::{LogFallback, LogsUnavailable};
-use crate::api::view::allocation::LogLine;
 use crate::model::allocation::Allocation;
 use crate::model::log_fields::LogLevel;
 use crate::model::name::{AllocId, JobId};
+use crate::query::logs::fallback::{LogFallback, LogsUnavailable};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{LogCursor, LogLine as Line};
 use crate::server::{SessionChannels, SessionError};
+use crate::view::allocation::LogLine;
 
 /// A followed replica that prints nothing for this long no longer delays the others.
 const QUIET_TIMEOUT: Duration = Duration::from_millis(100);
@@ -33,11 +33,11 @@ enum SourceState {
 
 /// The allocation that lines come from.
 #[derive(Debug)]
-pub(super) struct LogOrigin {
-    pub(super) job: JobId,
-    pub(super) index: u32,
-    pub(super) id: AllocId,
-    pub(super) node: String,
+pub struct LogOrigin {
+    pub job: JobId,
+    pub index: u32,
+    pub id: AllocId,
+    pub node: String,
 }
 
 impl LogOrigin {
@@ -65,16 +65,16 @@ impl LogOrigin {
 
 /// Guards against older agents and leaders, which ignore parts of a request.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct ReplyChecks {
-    pub(super) needs_confirmation: bool,
+pub struct ReplyChecks {
+    pub needs_confirmation: bool,
     /// The first and last time in nanoseconds; older agents select by milliseconds.
-    pub(super) since: u64,
-    pub(super) until: Option<u64>,
+    pub since: u64,
+    pub until: Option<u64>,
 }
 
 /// The output of one replica.
 #[derive(Debug)]
-pub(super) struct ReplicaLogSource {
+pub struct ReplicaLogSource {
     origin: LogOrigin,
     /// The agent of the current session has confirmed the request.
     confirmed: bool,
@@ -120,26 +120,26 @@ impl ReplicaLogSource {
         }
     }
 
-    pub(super) fn new(alloc: &Allocation, session: SessionChannels, fallback: LogFallback) -> Self {
+    pub fn new(alloc: &Allocation, session: SessionChannels, fallback: LogFallback) -> Self {
         let source = Self::of(LogOrigin::of(alloc), SourceState::Open(session));
         let attempt = alloc.grant.attempt.as_ref().filter(|attempt| attempt.is_cell);
         Self { fallback: Some(fallback), cell: attempt.map(|attempt| attempt.label()), ..source }
     }
 
     /// The source of an allocation that has expired from the state.
-    pub(super) fn expired(origin: LogOrigin, session: SessionChannels) -> Self {
+    pub fn expired(origin: LogOrigin, session: SessionChannels) -> Self {
         Self::of(origin, SourceState::Open(session))
     }
 
     /// Only returns the error.
-    pub(super) fn failed(origin: LogOrigin, error: String) -> Self {
+    pub fn failed(origin: LogOrigin, error: String) -> Self {
         let mut source = Self::of(origin, SourceState::Ended);
         source.append(LogLine { error: Some(error), ..LogLine::default() });
         source
     }
 
     /// A source whose output can't be read any more: only returns the fallback.
-    pub(super) fn gone(alloc: &Allocation, fallback: LogFallback, why: &LogsUnavailable) -> Self {
+    pub fn gone(alloc: &Allocation, fallback: LogFallback, why: &LogsUnavailable) -> Self {
         let mut source = Self::of(LogOrigin::of(alloc), SourceState::Ended);
         source.fallback = Some(fallback);
         source.end_with_fallback(why);
@@ -147,27 +147,24 @@ impl ReplicaLogSource {
     }
 
     /// A source that could not be opened: only returns the error.
-    pub(super) fn broken(alloc: &Allocation, error: String) -> Self {
+    pub fn broken(alloc: &Allocation, error: String) -> Self {
         Self::failed(LogOrigin::of(alloc), error)
     }
 
     /// A source that could not be opened yet; returns a note about it.
-    pub(super) fn lost(alloc: &Allocation, error: &SessionError) -> Self {
+    pub fn lost(alloc: &Allocation, error: &SessionError) -> Self {
         let mut source = Self::of(LogOrigin::of(alloc), SourceState::Lost);
         source.note(format!("{error}; retrying"));
         source
     }
 
     /// Reports output that its node no longer keeps with a note instead of an error.
-    pub(super) fn optional(self) -> Self {
+    pub fn optional(self) -> Self {
         Self { may_be_missing: true, ..self }
     }
 
     /// The next lines of a source that is not followed, with their times; none at its end.
-    pub(super) async fn next_lines(
-        &mut self,
-        checks: ReplyChecks,
-    ) -> Option<VecDeque<(u64, LogLine)>> {
+    pub async fn next_lines(&mut self, checks: ReplyChecks) -> Option<VecDeque<(u64, LogLine)>> {
         while self.lines.is_empty() {
             let SourceState::Open(session) = &mut self.state else { return None };
             let frame = session.from.recv().await;
@@ -177,7 +174,7 @@ impl ReplicaLogSource {
     }
 
     /// A source whose last lines were read, to be opened again and followed from there.
-    pub(super) fn resumed(mut self) -> Self {
+    pub fn resumed(mut self) -> Self {
         for cursor in self.seen.values_mut() {
             // A stream without a line among the last ones may have earlier lines.
             if cursor.stdout == 0 || cursor.stderr == 0 {
@@ -312,23 +309,23 @@ fn nanos(at: u64) -> String {
 
 /// The merged output of several replicas.
 #[derive(Debug)]
-pub(super) struct LogMerger {
+pub struct LogMerger {
     sources: Vec<ReplicaLogSource>,
-    pub(super) checks: ReplyChecks,
+    pub checks: ReplyChecks,
 }
 
 impl LogMerger {
-    pub(super) fn new(sources: Vec<ReplicaLogSource>) -> Self {
+    pub fn new(sources: Vec<ReplicaLogSource>) -> Self {
         Self { sources, checks: ReplyChecks::default() }
     }
 
     /// Replicas that are being read, or will be soon.
-    pub(super) fn active_count(&self) -> usize {
+    pub fn active_count(&self) -> usize {
         self.sources.iter().filter(|source| !source.waits).count()
     }
 
     /// Whether all replicas have ended.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.sources.is_empty()
     }
 
@@ -337,7 +334,7 @@ impl LogMerger {
     }
 
     /// Sets the session of a replica: a new one, or one that was lost.
-    pub(super) fn put(&mut self, alloc: &Allocation, session: SessionChannels) {
+    pub fn put(&mut self, alloc: &Allocation, session: SessionChannels) {
         self.put_session(LogOrigin::of(alloc), session);
     }
 
@@ -353,7 +350,7 @@ impl LogMerger {
     }
 
     /// Marks a replica as unreachable for now.
-    pub(super) fn put_lost(&mut self, alloc: &Allocation, error: &SessionError) {
+    pub fn put_lost(&mut self, alloc: &Allocation, error: &SessionError) {
         match self.find(alloc.id) {
             // Already reported.
             Some(source) => source.state = SourceState::Lost,
@@ -362,7 +359,7 @@ impl LogMerger {
     }
 
     /// Stops reading a replica until its node reconnects; returns a note why, once.
-    pub(super) fn wait_for(&mut self, id: AllocId, why: String) {
+    pub fn wait_for(&mut self, id: AllocId, why: String) {
         let Some(source) = self.find(id) else { return };
         source.state = SourceState::Lost;
         if !std::mem::replace(&mut source.waits, true) {
@@ -371,12 +368,12 @@ impl LogMerger {
     }
 
     /// Whether it contains this allocation.
-    pub(super) fn has(&self, id: AllocId) -> bool {
+    pub fn has(&self, id: AllocId) -> bool {
         self.sources.iter().any(|source| source.origin.id == id)
     }
 
     /// Ends the output of a replica, with a note why.
-    pub(super) fn abandon(&mut self, alloc: &Allocation, why: String) {
+    pub fn abandon(&mut self, alloc: &Allocation, why: String) {
         if self.find(alloc.id).is_none() {
             self.sources.push(ReplicaLogSource::of(LogOrigin::of(alloc), SourceState::Ended));
         }
@@ -384,7 +381,7 @@ impl LogMerger {
     }
 
     /// Ends the output of a replica that it contains, with a note why.
-    pub(super) fn end(&mut self, id: AllocId, why: String) {
+    pub fn end(&mut self, id: AllocId, why: String) {
         if let Some(source) = self.find(id) {
             source.note(why);
             source.state = SourceState::Ended;
@@ -393,7 +390,7 @@ impl LogMerger {
 
     /// Replicas whose session was lost, each with where to resume; none if it was never open. They
     /// count as being opened from now on.
-    pub(super) fn take_lost(&mut self) -> Vec<(AllocId, Option<Vec<LogCursor>>)> {
+    pub fn take_lost(&mut self) -> Vec<(AllocId, Option<Vec<LogCursor>>)> {
         let lost =
             self.sources.iter_mut().filter(|source| matches!(source.state, SourceState::Lost));
         lost.map(|source| {
@@ -407,7 +404,7 @@ impl LogMerger {
     /// The next lines, in the order of their timestamps; none when all replicas have ended. With
     /// `follow`, the order does not wait for replicas that print nothing. Cancel-safe: no line is
     /// lost.
-    pub(super) async fn next(&mut self, follow: bool) -> Option<Vec<LogLine>> {
+    pub async fn next(&mut self, follow: bool) -> Option<Vec<LogLine>> {
         loop {
             self.sources.retain(|source| {
                 !matches!(source.state, SourceState::Ended) || !source.lines.is_empty()

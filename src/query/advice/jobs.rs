@@ -1,13 +1,14 @@
 //! The advice for one job: reads its series, and turns their sizing into rows and a change.
 
-use super::report::{format_saving, too_little_history};
-use super::windows::{WindowSeries, Windows, format_days};
-use crate::api::measurements::reader::{MetricsQueryError, MetricsReader, millis};
-use crate::api::projects::usage::GIB;
 use crate::model::autoscale::ScalingSignal;
 use crate::model::job::{JobKind, TaskSpec};
 use crate::model::quota::Measure;
 use crate::model::resources::ResourceRequest;
+use crate::query::advice::windows::{
+    WindowSeries, Windows, format_days, format_saving, too_little_history,
+};
+use crate::query::measurements::{MetricsQueryError, MetricsReader, millis};
+use crate::query::prices::GIB;
 use crate::series::analysis::forecast::present;
 use crate::series::analysis::sizing::{self, Allowance, MemoryHistory, SizingCause};
 use crate::series::names::{JOB, PROXY_CONNECTIONS, PROXY_REQUESTS, TASK};
@@ -19,7 +20,7 @@ const HOURS_PER_MONTH: f64 = 720.0;
 
 /// The series of some jobs of one project, by job and task.
 #[derive(Default)]
-pub(super) struct JobSeries {
+pub struct JobSeries {
     cpu: WindowSeries,
     throttled: WindowSeries,
     memory: WindowSeries,
@@ -34,7 +35,7 @@ pub(super) struct JobSeries {
 }
 
 impl JobSeries {
-    pub(super) async fn read(
+    pub async fn read(
         reader: &mut MetricsReader,
         windows: Windows,
         jobs: &[&Job],
@@ -85,21 +86,15 @@ fn resources_in<'v>(version: &'v JobVersion, task: &TaskSpec) -> Option<&'v Reso
 }
 
 /// The settings of one request.
-pub(super) struct JobAdvisor {
-    pub(super) windows: Windows,
-    pub(super) min_days: f64,
-    pub(super) prices: Option<Prices>,
+pub struct JobAdvisor {
+    pub windows: Windows,
+    pub min_days: f64,
+    pub prices: Option<Prices>,
 }
 
 impl JobAdvisor {
     /// Adds the rows and the change of a job.
-    pub(super) fn advise(
-        &self,
-        job: &Job,
-        replicas: u32,
-        series: &JobSeries,
-        found: &mut AdviceReport,
-    ) {
+    pub fn advise(&self, job: &Job, replicas: u32, series: &JobSeries, found: &mut AdviceReport) {
         let spec = job.spec();
         let (project, name) = (spec.project.to_string(), spec.name.to_string());
         let of_job = AdviceRow {

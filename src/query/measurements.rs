@@ -10,10 +10,10 @@ use crate::control::{Context, Problem};
 use crate::env::work::WorkQueue;
 use crate::model::time::Timestamp;
 use crate::server::MetricsStore;
-pub(crate) use crate::server::{MetricsQueryError, MetricsReader};
+pub use crate::server::{MetricsQueryError, MetricsReader};
 
 /// A timestamp in milliseconds, as series store it.
-pub(crate) fn millis(at: Timestamp) -> i64 {
+pub fn millis(at: Timestamp) -> i64 {
     i64::try_from(at.0).unwrap_or(i64::MAX)
 }
 
@@ -21,12 +21,12 @@ pub(crate) fn millis(at: Timestamp) -> i64 {
 ///
 /// # Errors
 /// The cluster collects no metrics.
-pub(crate) fn history(context: &Context) -> Result<&MetricsStore, Problem> {
+pub fn history(context: &Context) -> Result<&MetricsStore, Problem> {
     context.history.as_ref().ok_or_else(|| Problem::unavailable("no_leader", "nothing is measured"))
 }
 
 /// Runs a request in its queue; none if it has timed out.
-pub(crate) async fn run_in_queue<F>(
+pub async fn run_in_queue<F>(
     history: &MetricsStore,
     (queue, timeout): (&WorkQueue, Duration),
     work: impl FnOnce(MetricsReader) -> F,
@@ -39,7 +39,7 @@ where
 }
 
 /// Runs a request with orch's own queries; `name` is for the message of its timeout.
-pub(crate) async fn report<T: Send + 'static, F>(
+pub async fn report<T: Send + 'static, F>(
     context: &Context,
     name: &str,
     work: impl FnOnce(MetricsReader) -> F,

@@ -3,22 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::expired::{self, ExpiredAllocation};
-use super::routes::task_names;
-use crate::api::view::logs::SearchLogs;
 use crate::control::{Caller, Context, Problem, only_project};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::Allocation;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::time::Timestamp;
+use crate::query::logs::expired;
+use crate::query::logs::expired::ExpiredAllocation;
 use crate::series::Matcher;
 use crate::series::names::{JOB, PROJECT};
 use crate::state::State;
+use crate::view::logs::SearchLogs;
 
 const READ_LOGS: Permission = Permission::new(Verb::Logs, Kind::Job);
 
 /// What a search covers; never a job whose logs its caller may not read.
-pub(super) struct LogScope {
+pub struct LogScope {
     caller: Caller,
     /// Empty: all of the project.
     jobs: BTreeSet<JobId>,
@@ -31,7 +32,7 @@ pub(super) struct LogScope {
 
 impl LogScope {
     /// Refuses a caller that names what it may not read.
-    pub(super) fn new(caller: Caller, query: &SearchLogs) -> Result<Self, Problem> {
+    pub fn new(caller: Caller, query: &SearchLogs) -> Result<Self, Problem> {
         let mut project = only_project(query.project.as_deref())?;
         let home = project.clone().unwrap_or_default();
         let mut jobs = BTreeSet::new();
@@ -64,7 +65,7 @@ impl LogScope {
     }
 
     /// Its allocations in the state, ended or not.
-    pub(super) fn allocations<'s>(&self, state: &'s State) -> Vec<&'s Arc<Allocation>> {
+    pub fn allocations<'s>(&self, state: &'s State) -> Vec<&'s Arc<Allocation>> {
         let jobs = state.jobs().filter(|(id, _)| self.has_job(id));
         jobs.flat_map(|(id, _)| state.allocs_of(id))
             .filter(|alloc| self.has_replica(alloc.index, alloc.id))
@@ -76,7 +77,7 @@ impl LogScope {
     }
 
     /// Its allocations in a time range that are no longer in the state, oldest first.
-    pub(super) async fn expired(
+    pub async fn expired(
         &self,
         context: &Context,
         state: &State,
@@ -96,16 +97,12 @@ impl LogScope {
         Ok(found)
     }
 
-    pub(super) fn readable_since(&self, state: &State, job: &JobId) -> u64 {
+    pub fn readable_since(&self, state: &State, job: &JobId) -> u64 {
         readable_since(&self.caller, state, job)
     }
 
     /// Refuses names of which nothing is known.
-    pub(super) fn check_names(
-        &self,
-        state: &State,
-        expired: &[ExpiredAllocation],
-    ) -> Result<(), Problem> {
+    pub fn check_names(&self, state: &State, expired: &[ExpiredAllocation]) -> Result<(), Problem> {
         for id in &self.jobs {
             if state.job(id).is_none() && expired.iter().all(|one| one.job != *id) {
                 return Err(Problem::not_found("job", id));
@@ -134,7 +131,7 @@ impl LogScope {
     }
 
     /// Whether it may still get new allocations.
-    pub(super) fn expects_more(&self, state: &State) -> bool {
+    pub fn expects_more(&self, state: &State) -> bool {
         let is_active = |id: &JobId| state.job(id).is_some_and(|job| job.active());
         self.allocation.is_none() && (self.jobs.is_empty() || self.jobs.iter().any(is_active))
     }
@@ -142,9 +139,19 @@ impl LogScope {
 
 /// The time in milliseconds from which the caller may read a job's output: earlier lines belong
 /// to a deleted project of the same name.
-pub(super) fn readable_since(caller: &Caller, state: &State, job: &JobId) -> u64 {
+pub fn readable_since(caller: &Caller, state: &State, job: &JobId) -> u64 {
     if caller.may(READ_LOGS, None) {
         return 0;
     }
     state.projects().get(&job.project).map_or(state.stamp().at.0, |owner| owner.created_at.0)
+}
+
+/// The names of a job's tasks, including those of its steps.
+pub fn task_names(spec: &JobSpec) -> Vec<&str> {
+    if spec.kind == JobKind::Framework {
+        return vec![spec.name.as_str()];
+    }
+    let steps = spec.workflow.iter().flat_map(|workflow| workflow.tasks());
+    let tasks = spec.tasks.iter().chain(steps.flat_map(|step| &step.tasks));
+    tasks.map(|task| task.name.as_str()).collect()
 }

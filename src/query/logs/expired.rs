@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::merge::{LogOrigin, ReplicaLogSource};
-use super::selector::LogSelector;
-use crate::api::events::kept_events;
-use crate::api::measurements::reader::report;
 use crate::control::{Context, Problem};
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
+use crate::query::event::kept_events;
+use crate::query::logs::merge::{LogOrigin, ReplicaLogSource};
+use crate::query::logs::selector::LogSelector;
+use crate::query::measurements::report;
 use crate::rpc::v1::SessionRequest;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, PROJECT, REPLICA};
 use crate::series::{GRID_MS, Labels, Matcher, SeriesSelection};
@@ -17,14 +17,14 @@ use crate::state::{AllocChange, Event, State};
 
 /// An allocation that was deleted. Its node may still have its output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ExpiredAllocation {
-    pub(super) id: AllocId,
-    pub(super) index: u32,
-    pub(super) node: String,
-    pub(super) job: JobId,
+pub struct ExpiredAllocation {
+    pub id: AllocId,
+    pub index: u32,
+    pub node: String,
+    pub job: JobId,
     version: Option<u64>,
     /// `PROJECT/JOB.N`.
-    pub(super) replica: String,
+    pub replica: String,
 }
 
 impl ExpiredAllocation {
@@ -43,7 +43,7 @@ impl ExpiredAllocation {
     }
 
     /// The expired allocations of a job in a time range, oldest first.
-    pub(super) async fn of_job(
+    pub async fn of_job(
         context: &Context,
         job: &JobId,
         (since, until): (Timestamp, Timestamp),
@@ -60,21 +60,17 @@ impl ExpiredAllocation {
     }
 
     /// Finds an expired allocation by its ID.
-    pub(super) async fn by_id(context: &Context, id: AllocId) -> Result<Option<Self>, Problem> {
+    pub async fn by_id(context: &Context, id: AllocId) -> Result<Option<Self>, Problem> {
         let matcher = Matcher::is("allocation", &id.to_string());
         Ok(find(context, vec![matcher], (Timestamp(0), context.clock.now()), false).await?.pop())
     }
 
-    pub(super) fn origin(&self) -> LogOrigin {
+    pub fn origin(&self) -> LogOrigin {
         LogOrigin { job: self.job.clone(), index: self.index, id: self.id, node: self.node.clone() }
     }
 
     /// Its output, from the node that has it.
-    pub(super) async fn source(
-        &self,
-        context: &Context,
-        request: SessionRequest,
-    ) -> ReplicaLogSource {
+    pub async fn source(&self, context: &Context, request: SessionRequest) -> ReplicaLogSource {
         let request = SessionRequest { node: self.node.clone(), alloc: self.id.0, ..request };
         match context.agents.open_session(request).await {
             Ok(session) => ReplicaLogSource::expired(self.origin(), session),
@@ -120,7 +116,7 @@ fn brief_allocations(state: &State, since: Timestamp, until: Timestamp) -> Vec<L
 }
 
 /// The allocations with these labels in a time range, oldest first; some may still be in the state.
-pub(super) async fn find(
+pub async fn find(
     context: &Context,
     mut matchers: Vec<Matcher>,
     (since, until): (Timestamp, Timestamp),

@@ -1,39 +1,39 @@
 //! What the servers still know of output that can't be read any more.
 
-use crate::api::events::kept_events;
-use crate::api::view::allocation::LogLine;
 use crate::model::allocation::Allocation;
 use crate::model::log_match::{FieldCondition, line_matches};
 use crate::model::name::{AllocId, TaskName};
 use crate::model::node::NodeState;
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
+use crate::query::event::kept_events;
 use crate::server::SessionError;
 use crate::state::{AllocChange, Event, EventRecord, State};
+use crate::view::allocation::LogLine;
 use crate::view::reason::Render;
 
 /// Selects among the lines that the state has.
 #[derive(Debug)]
-pub(super) struct FallbackFilter<'w> {
-    pub(super) task: Option<&'w TaskName>,
-    pub(super) since: Timestamp,
-    pub(super) until: Option<Timestamp>,
-    pub(super) fields: &'w [FieldCondition],
-    pub(super) tail: Option<u32>,
-    pub(super) grep: Option<&'w Pattern>,
+pub struct FallbackFilter<'w> {
+    pub task: Option<&'w TaskName>,
+    pub since: Timestamp,
+    pub until: Option<Timestamp>,
+    pub fields: &'w [FieldCondition],
+    pub tail: Option<u32>,
+    pub grep: Option<&'w Pattern>,
 }
 
 /// What is known of an allocation without its logs: its name, how it ended, and the last lines of
 /// its output, which agents report with a failure.
 #[derive(Debug, Clone, Default)]
-pub(super) struct LogFallback {
+pub struct LogFallback {
     subject: String,
     end: String,
     lines: Vec<(u64, LogLine)>,
 }
 
 impl LogFallback {
-    pub(super) fn of(alloc: &Allocation, filter: &FallbackFilter<'_>) -> Self {
+    pub fn of(alloc: &Allocation, filter: &FallbackFilter<'_>) -> Self {
         let tasks = alloc.tasks.iter().filter(|(name, _)| filter.task.is_none_or(|t| t == *name));
         let mut lines = Vec::new();
         for (name, task) in tasks {
@@ -62,7 +62,7 @@ impl LogFallback {
 
     /// The last lines, stamped with the time of the task's end, and the reason why there are no
     /// others.
-    pub(super) fn render(&self, gone: &LogsUnavailable) -> (Vec<(u64, LogLine)>, String) {
+    pub fn render(&self, gone: &LogsUnavailable) -> (Vec<(u64, LogLine)>, String) {
         let (subject, end) = (&self.subject, &self.end);
         let left = if self.lines.is_empty() {
             end.as_str()
@@ -83,7 +83,7 @@ impl LogFallback {
 
 /// Why output can't be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum LogsUnavailable {
+pub enum LogsUnavailable {
     /// It no longer exists.
     Permanent(String),
     /// Its node can't be reached.
@@ -92,7 +92,7 @@ pub(super) enum LogsUnavailable {
 
 impl LogsUnavailable {
     /// Why the logs of an ended allocation can't be read; none if it has not ended.
-    pub(super) fn of(state: &State, alloc: &Allocation, error: &SessionError) -> Option<Self> {
+    pub fn of(state: &State, alloc: &Allocation, error: &SessionError) -> Option<Self> {
         if !alloc.ended() {
             return None;
         }
@@ -109,7 +109,7 @@ impl LogsUnavailable {
 }
 
 /// Describes a deleted allocation from its events; none if it never existed.
-pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
+pub fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
     let mut description = String::new();
     for record in kept_events(state).iter().rev() {
         let EventRecord { at, event, .. } = &**record;

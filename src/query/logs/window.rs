@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::view::allocation::LogLine;
 use crate::limits::LOG_PAGE_BYTES_MAX;
 use crate::model::name::AllocId;
+use crate::view::allocation::LogLine;
 
 /// Errors, and notes, that are returned one by one; further ones are counted.
 const LISTED_PROBLEMS: usize = 20;
 
 /// Orders lines: time, allocation, and number within it. The parts of a long line share one.
-pub(super) type LineKey = (u64, AllocId, u64);
+pub type LineKey = (u64, AllocId, u64);
 
 /// Which lines are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LineLimit {
+pub enum LineLimit {
     First(u32),
     Last(u32),
 }
 
 #[derive(Debug)]
-pub(super) struct LogWindow {
+pub struct LogWindow {
     limit: LineLimit,
     lines: BTreeMap<LineKey, Vec<LogLine>>,
     bytes: usize,
@@ -35,7 +35,7 @@ fn size(line: &LogLine) -> usize {
 }
 
 impl LogWindow {
-    pub(super) fn new(limit: LineLimit) -> Self {
+    pub fn new(limit: LineLimit) -> Self {
         Self {
             limit,
             lines: BTreeMap::new(),
@@ -46,12 +46,12 @@ impl LogWindow {
     }
 
     /// The time beyond which lines are left out, once there are such lines.
-    pub(super) fn boundary(&self) -> Option<u64> {
+    pub fn boundary(&self) -> Option<u64> {
         self.boundary.map(|(at, ..)| at)
     }
 
     /// Adds a line or a part of one; false if it is beyond the boundary.
-    pub(super) fn push(&mut self, key: LineKey, line: LogLine) -> bool {
+    pub fn push(&mut self, key: LineKey, line: LogLine) -> bool {
         if line.task.is_empty() {
             let kind = usize::from(line.error.is_some());
             self.problems[kind].push(line);
@@ -79,7 +79,7 @@ impl LogWindow {
     }
 
     /// The lines in order, with a note where some are left out; then the problems.
-    pub(super) fn into_lines(self) -> Vec<LogLine> {
+    pub fn into_lines(self) -> Vec<LogLine> {
         let mut lines: Vec<_> = self.lines.into_values().flatten().collect();
         if self.boundary.is_some() {
             let (at, side) = match self.limit {

@@ -1,0 +1,5 @@
+//! Advice from past use, for `jobs` and `capacity`. The rules are in `series/analysis/sizing`.
+
+pub mod capacity;
+pub mod jobs;
+pub mod windows;
