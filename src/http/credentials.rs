@@ -16,7 +16,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Adds the [`Caller`] to the request. `access` refuses those that are unknown.
+/// Adds the [`Caller`] to the request. Each protocol refuses those that are unknown.
 pub async fn identify(State(context): State<Context>, request: Request, next: Next) -> Response {
     let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
     let secret = match request.headers().get(header::AUTHORIZATION) {

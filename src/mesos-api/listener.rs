@@ -24,6 +24,7 @@ use super::{SCHEDULER_PATH, reads};
 use crate::consensus::controller::Supervisor;
 use crate::control::caller::https_required;
 use crate::control::revocation::TrackedConnection;
+use crate::control::trace::RequestTrace;
 use crate::control::{Caller, Context, Problem};
 use crate::http::audit::{self, Recording, RecordingRule};
 use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
@@ -109,7 +110,9 @@ async fn identify(
     {
         // Only SUBSCRIBE asks for the caller's token.
         let problem = Problem::bad_request("Mesos-Stream-Id not allowed in SUBSCRIBE; remove it");
-        request.extensions_mut().insert(Caller::refused(from, problem));
+        let mut caller = Caller::refused(from, problem);
+        caller.trace = request.extensions().get::<RequestTrace>().cloned();
+        request.extensions_mut().insert(caller);
         return next.run(request).await;
     }
     let state = State((shared.context.clone(), shared.config.anonymous));

@@ -71,7 +71,7 @@ pub async fn admit(
     if missing == MissingSecret::Refuse {
         jobs.iter().try_for_each(|job| state.secrets().check(job))?;
     }
-    check_password_files(context, state, &jobs).await?;
+    check_password_files(context, state, &jobs, missing).await?;
     let mut admitted = Vec::with_capacity(jobs.len());
     for mut job in jobs {
         check_exists(context, caller, &job.project).await?;
@@ -177,6 +177,7 @@ async fn check_password_files(
     context: &Context,
     state: &State,
     jobs: &[JobSpec],
+    missing: MissingSecret,
 ) -> Result<(), Problem> {
     let mut users = BTreeMap::new();
     for job in jobs {
@@ -186,11 +187,10 @@ async fn check_password_files(
         );
     }
     for (id, job) in users {
-        check_password_file(
-            &id,
-            &context.vault.open(&id, state.secrets().newest(&id)?).await?,
-            job,
-        )?;
+        let newest = state.secrets().newest(&id);
+        if newest.is_ok() || missing == MissingSecret::Refuse {
+            check_password_file(&id, &context.vault.open(&id, newest?).await?, job)?;
+        }
     }
     Ok(())
 }

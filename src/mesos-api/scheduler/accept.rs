@@ -20,7 +20,7 @@ use crate::model::time::Millis;
 use crate::planner::offers::Capacity;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
-use crate::state::{Reply, State};
+use crate::state::{Reply, State, format};
 
 /// One invalid task of a framework is logged in this time.
 const LOG_INTERVAL: Millis = Millis::from_secs(10);
@@ -167,10 +167,18 @@ impl Scheduler {
         let node =
             state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
         let spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
+        // The leader knows the format, for which admission would otherwise read once for each task.
+        let spec = format::to_stored(spec, state.format());
         let spec = admission::admit_one(&self.context, caller, state, spec, MissingSecret::Refuse)
             .await
             .inspect_err(|problem| audit_denial(caller, problem))
-            .map_err(|problem| Invalid(problem.detail))?;
+            .map_err(|problem| {
+                if problem.status.is_server_error() {
+                    Unavailable(problem.detail)
+                } else {
+                    Invalid(problem.detail)
+                }
+            })?;
         let mut rest = left.clone();
         rest.take(&spec).map_err(Invalid)?;
         if let Some(refusal) = refusal_when_empty(state, &spec, node) {
