@@ -1,7 +1,7 @@
 //! orch keeps a cluster's state in Raft, schedules containers and processes on its nodes, and runs
 //! them.
 //!
-//! Each module is a package of its own in a directory beside this file, so that a change only
+//! Each module is a package of its own in a folder beside this file, so that a change only
 //! recompiles what it touches. `README.md` beside this file describes the architecture.
 
 // Limits used by all packages.
@@ -18,44 +18,46 @@ pub use orch_model as model;
 pub use orch_msgpack as msgpack;
 pub use orch_planner as planner;
 pub use orch_state as state;
+pub use orch_view as view;
 
-// Formats of other systems, also without I/O.
+// Formats: the protocols and files of other systems.
+pub use orch_backup as backup;
 pub use orch_cron as cron;
+pub use orch_git as git;
 pub use orch_marathon as marathon;
 pub use orch_mesos as mesos;
+pub use orch_migrate as migrate;
+pub use orch_zookeeper as zookeeper;
 
-// Everything that uses clocks, disks and sockets.
-pub use orch_agent as agent;
+// Runtime: clocks, disks, sockets, Raft and the work of a server.
+pub use orch_audit as audit;
 pub use orch_auth as auth;
 pub use orch_consensus as consensus;
 pub use orch_env::{self as env, archive, clock, fault, net, observe};
-pub use orch_git as git;
-pub use orch_network as network;
-pub use orch_overlay as overlay;
 pub use orch_rpc as rpc;
 pub use orch_series as series;
 pub use orch_server as server;
-pub use orch_zkserver as zkserver;
-pub use orch_zookeeper as zookeeper;
 
-// Migration from other systems.
-pub use orch_migrate as migrate;
-
-// What all protocols share.
+// Serving: what all protocols share.
 pub use orch_control as control;
 pub use orch_http as http;
 pub use orch_query as query;
 
-// Interfaces for users and programs.
+// Protocols: the ways into a cluster.
 pub use orch_api as api;
-pub use orch_audit as audit;
-pub use orch_backup as backup;
-pub use orch_bench as bench;
-pub use orch_cli as cli;
-pub use orch_config as config;
 pub use orch_marathon_api as marathon_api;
 pub use orch_mesos_api as mesos_api;
 pub use orch_nats as nats;
-pub use orch_node as node;
 pub use orch_sources as sources;
-pub use orch_view as view;
+pub use orch_zkserver as zkserver;
+
+// Host: what runs on nodes.
+pub use orch_agent as agent;
+pub use orch_network as network;
+pub use orch_overlay as overlay;
+
+// Program: settings, processes and the command line.
+pub use orch_bench as bench;
+pub use orch_cli as cli;
+pub use orch_config as config;
+pub use orch_node as node;

@@ -35,6 +35,17 @@ const ABSENCES: &[(&[&str], &[&str], &str)] = &[
     ),
 ];
 
+/// The folders of `src`, each with the others that its packages may build on.
+const FOLDERS: &[(&str, &[&str])] = &[
+    ("core", &[]),
+    ("formats", &["core", "runtime"]),
+    ("runtime", &["core", "formats"]),
+    ("serving", &["core", "formats", "runtime"]),
+    ("protocols", &["core", "formats", "runtime", "serving"]),
+    ("host", &["core", "runtime"]),
+    ("program", &["core", "formats", "runtime", "serving", "protocols", "host"]),
+];
+
 /// These packages don't build on those, not even by way of others.
 const APART: &[(&str, &[&str], &str)] = &[
     (
@@ -51,14 +62,7 @@ const APART: &[(&str, &[&str], &str)] = &[
     ),
     ("consensus", &["planner"], "consensus carries commands and makes none"),
     ("mesos", &["state"], "calls and events are translated without the cluster's state"),
-    ("server", &["agent"], "servers and agents meet on the wire alone"),
 ];
-
-/// Each serves one protocol, and builds on no other, nor on the agent.
-const PROTOCOLS: &[&str] = &["api", "marathon-api", "mesos-api", "nats", "sources", "zkserver"];
-
-/// What the protocols share, which knows none of them.
-const SHARED: &[&str] = &["control", "http", "query"];
 
 /// These words stand in code of these places alone.
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
@@ -198,15 +202,21 @@ fn packages_that_must_not_know_each_other_do_not() {
     for (package, others, why) in APART {
         let below = builds_on(package);
         for other in others.iter().filter(|other| below.contains(**other)) {
-            faults.push(format!("src/{package}/Cargo.toml: builds on {other}: {why}"));
+            faults.push(format!("{package}: builds on {other}: {why}"));
         }
     }
-    for package in PROTOCOLS.iter().chain(SHARED) {
-        let below = builds_on(package);
-        for other in PROTOCOLS.iter().chain(&["agent"]).filter(|other| below.contains(**other)) {
-            // The routes below /v1/zk are those of ZooKeeper's import.
-            if (*package, *other) != ("api", "zkserver") {
-                faults.push(format!("src/{package}/Cargo.toml: builds on {other}"));
+    for (folder, allowed) in FOLDERS {
+        for entry in fs::read_dir(root().join(folder)).unwrap() {
+            let package = entry.unwrap().file_name().into_string().unwrap();
+            for other in names(&package) {
+                let Some(theirs) = folder_of(&other) else { continue };
+                // The routes below /v1/zk are those of ZooKeeper's import.
+                let is_allowed = allowed.contains(&theirs)
+                    || (theirs == *folder && theirs != "protocols")
+                    || (package == "api" && other == "zkserver");
+                if !is_allowed {
+                    faults.push(format!("src/{folder}/{package}: builds on {theirs}/{other}"));
+                }
             }
         }
     }
@@ -311,13 +321,13 @@ fn no_unit_test_is_forgotten() {
     let tests: String = files.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     let mut faults = Vec::new();
     let is_untested = |file: &&Source| {
-        let manifest = fs::read_to_string(root().join(&file.package).join("Cargo.toml"));
+        let manifest = fs::read_to_string(manifest_of(&file.package));
         manifest.is_ok_and(|manifest| manifest.contains("\ntest = false"))
     };
     for file in sources().iter().filter(is_untested) {
         let has_tests = file.text.contains("#[test]") || file.text.contains("cfg(test)");
-        if has_tests && !tests.contains(&format!("/src/{}\"]", file.relative)) {
-            faults.push(format!("src/{}: its tests never run; move them to tests/", file.relative));
+        if has_tests && !tests.contains(&format!("/{}\"]", file.relative)) {
+            faults.push(format!("{}: its tests never run; move them to tests/", file.relative));
         }
     }
     none(&faults);
@@ -341,7 +351,7 @@ fn none(faults: &[String]) {
 
 struct Source {
     path: PathBuf,
-    /// Below src/, with slashes.
+    /// From its package on, with slashes.
     relative: String,
     package: String,
     text: String,
@@ -376,9 +386,21 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
+/// None for the manual and the console, which are directly in `src`.
+fn folder_of(package: &str) -> Option<&'static str> {
+    FOLDERS
+        .iter()
+        .map(|(folder, _)| *folder)
+        .find(|folder| root().join(folder).join(package).is_dir())
+}
+
+fn manifest_of(package: &str) -> PathBuf {
+    root().join(folder_of(package).unwrap_or_default()).join(package).join("Cargo.toml")
+}
+
 /// The packages of ours that its Cargo.toml names.
 fn names(package: &str) -> BTreeSet<String> {
-    let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(manifest_of(package)).unwrap();
     let manifest: toml::Table = manifest.parse().unwrap();
     let tables = ["dependencies", "build-dependencies"].map(|name| manifest.get(name));
     let all = tables.into_iter().flatten().flat_map(|table| table.as_table().unwrap().keys());
@@ -402,7 +424,9 @@ fn sources() -> Vec<Source> {
     files
         .into_iter()
         .map(|path| {
-            let relative = path.strip_prefix(&root).unwrap().to_string_lossy().replace('\\', "/");
+            let below = path.strip_prefix(&root).unwrap();
+            let in_folder = FOLDERS.iter().find_map(|(folder, _)| below.strip_prefix(folder).ok());
+            let relative = in_folder.unwrap_or(below).to_string_lossy().replace('\\', "/");
             let package =
                 relative.split('/').next().unwrap_or("").trim_end_matches(".rs").to_owned();
             let text = fs::read_to_string(&path).unwrap();

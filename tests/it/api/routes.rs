@@ -15,7 +15,9 @@ fn documented() -> BTreeSet<(String, String)> {
 
 #[test]
 fn routes_are_registered_with_their_description_alone() {
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/api")).unwrap() {
+    for file in
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/protocols/api")).unwrap()
+    {
         let path = file.unwrap().path();
         if path.extension().is_some_and(|end| end == "rs") {
             let text = std::fs::read_to_string(&path).unwrap();

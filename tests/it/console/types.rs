@@ -38,7 +38,7 @@ fn types_are_those_of_the_api() {
 /// With `ORCH_WRITE_TABLES=1` it writes it anew.
 #[test]
 fn the_served_document_is_that_of_the_api() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api/openapi.json");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocols/api/openapi.json");
     let pretty = orch::api::openapi(orch::node::ADDED_ROUTES).to_pretty_json().unwrap();
     // Lines for diffs, but no indentation, which would double the size.
     let generated: String = pretty.lines().flat_map(|line| [line.trim_start(), "\n"]).collect();
@@ -47,6 +47,6 @@ fn the_served_document_is_that_of_the_api() {
     }
     assert!(
         fs::read_to_string(&path).unwrap() == generated,
-        "src/api/openapi.json is outdated; run: ORCH_WRITE_TABLES=1 scripts/test console::types"
+        "src/protocols/api/openapi.json is outdated; run: ORCH_WRITE_TABLES=1 scripts/test console::types"
     );
 }

@@ -7,17 +7,17 @@ use std::path::Path;
 use orch::limits;
 
 const SOURCE: &str = concat!(
-    include_str!("../../../src/model/limits/jobs.rs"),
-    include_str!("../../../src/model/limits/servers.rs"),
-    include_str!("../../../src/model/limits/agents.rs"),
-    include_str!("../../../src/model/limits/git.rs"),
-    include_str!("../../../src/model/limits/nats.rs"),
-    include_str!("../../../src/model/limits/alerts.rs"),
-    include_str!("../../../src/model/limits/jetstream.rs"),
-    include_str!("../../../src/model/limits/sources.rs"),
-    include_str!("../../../src/model/limits/topics.rs"),
-    include_str!("../../../src/model/limits/mesos.rs"),
-    include_str!("../../../src/model/limits/migration.rs"),
+    include_str!("../../../src/core/model/limits/jobs.rs"),
+    include_str!("../../../src/core/model/limits/servers.rs"),
+    include_str!("../../../src/core/model/limits/agents.rs"),
+    include_str!("../../../src/core/model/limits/git.rs"),
+    include_str!("../../../src/core/model/limits/nats.rs"),
+    include_str!("../../../src/core/model/limits/alerts.rs"),
+    include_str!("../../../src/core/model/limits/jetstream.rs"),
+    include_str!("../../../src/core/model/limits/sources.rs"),
+    include_str!("../../../src/core/model/limits/topics.rs"),
+    include_str!("../../../src/core/model/limits/mesos.rs"),
+    include_str!("../../../src/core/model/limits/migration.rs"),
 );
 /// Ends the doc comment of a limit that users don't meet.
 const INTERNAL: &str = "Internal.";
@@ -178,7 +178,8 @@ fn grouped(number: u64) -> String {
 #[test]
 fn every_limit_is_in_the_manual_or_marked_as_internal() {
     let limits = constants(SOURCE);
-    let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/model/limits"));
+    let files =
+        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/core/model/limits"));
     let texts = files.unwrap().map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
     assert_eq!(limits.len(), texts.map(|text| text.matches("\npub const ").count()).sum::<usize>());
     let all = values(&limits);

@@ -212,7 +212,8 @@ fn metrics() -> String {
             help.to_owned(),
         ]);
     }
-    let named = include_str!("../../../src/env/observe/metrics.rs").matches("\"orch_").count();
+    let named =
+        include_str!("../../../src/runtime/env/observe/metrics.rs").matches("\"orch_").count();
     assert_eq!(rows.iter().filter(|row| row[0].starts_with("`orch_")).count(), named);
     table(["metric", "type", "labels", "meaning"], &rows)
 }

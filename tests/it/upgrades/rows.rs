@@ -61,7 +61,7 @@ pub fn assert_complete(snapshots: &[&[u8]]) {
 }
 
 fn source(file: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/state").join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/core/state").join(file);
     std::fs::read_to_string(path).unwrap()
 }
 

@@ -1,16 +1,16 @@
 //! The library's `znodes`, and its tests.
 
 #[allow(dead_code, reason = "only its tests use this copy")]
-#[path = "../../../src/state/znodes/acl.rs"]
+#[path = "../../../src/core/state/znodes/acl.rs"]
 mod acl;
 #[allow(dead_code, reason = "only its tests use this copy")]
-#[path = "../../../src/state/znodes/key.rs"]
+#[path = "../../../src/core/state/znodes/key.rs"]
 mod key;
 #[allow(dead_code, reason = "only its tests use this copy")]
-#[path = "../../../src/state/znodes/node.rs"]
+#[path = "../../../src/core/state/znodes/node.rs"]
 mod node;
 #[allow(dead_code, reason = "only its tests use this copy")]
-#[path = "../../../src/state/znodes/sorted_map.rs"]
+#[path = "../../../src/core/state/znodes/sorted_map.rs"]
 mod sorted_map;
 pub(crate) mod tests;
 

@@ -24,7 +24,7 @@ use crate::state::{Command, Stamp, State, snapshot};
 /// The pinned bytes of a format; `ORCH_UPDATE_GOLDEN` writes them anew.
 pub(super) fn golden(name: &str, bytes: &[u8]) {
     let path =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name);
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden").join(name);
     if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, bytes).unwrap();
     }

@@ -450,7 +450,7 @@ fn a_job_read_back_from_what_is_shown_is_the_same_job() {
 
 #[test]
 fn the_examples_read_back_the_same_too() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/examples");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../config/examples");
     let mut jobs = 0;
     let below = format!("{directory}/workflows");
     let all = [directory, &below].map(|directory| std::fs::read_dir(directory).unwrap());

@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn every_method_of_the_protocol_is_in_the_table() {
         let (mut service, mut methods) = ("", Vec::new());
-        for line in include_str!("../../proto/orch.proto").lines() {
+        for line in include_str!("../../../proto/orch.proto").lines() {
             let mut words = line.split([' ', '(']).filter(|word| !word.is_empty());
             match (words.next(), words.next()) {
                 (Some("service"), Some(name)) => service = name,

@@ -162,8 +162,12 @@ mod tests {
         assert!(FORMER_NAMES.is_sorted());
         for (_, now) in FORMER_NAMES {
             let module = now.replace("_api", "-api").replace("::", "/");
-            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(module);
-            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{now}");
+            let folders = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").read_dir().unwrap();
+            let mut paths = folders.map(|folder| folder.unwrap().path().join(&module));
+            assert!(
+                paths.any(|path| path.is_dir() || path.with_extension("rs").is_file()),
+                "{now}"
+            );
         }
     }
 }
