@@ -70,17 +70,17 @@ impl Scheduler {
                         valid.push(TaskLaunch { id: task.id.clone(), node: node.clone(), spec });
                         admitted.push(job);
                     }
-                    Err(why) => {
-                        refused.push(&task.id);
-                        self.refuse(own, &task.id, &task.agent, why);
-                    }
+                    Err(why) => self.refuse(own, &task.id, &task.agent, why),
                 }
             }
             drop(state);
+            let earlier = launched.len();
             if !self.launch(own, caller, (&valid, &admitted), &mut launched).await? {
                 // The framework has not declined what it could not get.
                 refuse = Millis(0);
             }
+            let ids = tasks.iter().map(|task| &task.id);
+            refused.extend(ids.filter(|id| !launched[earlier..].contains(id)));
             caller.audit.describe(json!({ "node": node, "tasks": launched, "refused": refused }));
         }
         guard.0 = None;
