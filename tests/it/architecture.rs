@@ -98,8 +98,15 @@ const JARGON: &str = "agenda book books crowd desk door doors ground hear heard 
     untold vouched warden witness";
 
 /// Plain phrases with one of those words.
-const PHRASES: &[&str] =
-    &["at_most", "most_frequent", "look_up", "look_like", "looks_like", "zoo_keeper"];
+const PHRASES: &[&str] = &[
+    "at_most",
+    "most_frequent",
+    "look_up",
+    "look_like",
+    "looks_like",
+    "parking_lot",
+    "zoo_keeper",
+];
 
 /// Names that are stored or sent, and so can't change, and where they may stand.
 const SERIALIZED: &[(&str, &[&str])] = &[

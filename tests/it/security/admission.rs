@@ -30,10 +30,9 @@ fn cases(cluster: &Cluster) -> [Forbidden; 5] {
     let process = json!({ "cmd": "sleep 9" });
     let container =
         |volumes| json!({ "type": "DOCKER", "docker": { "image": "a:1" }, "volumes": volumes });
-    let volume = |name| {
-        let mount = json!([{ "containerPath": "/data", "hostPath": name, "mode": "RW" }]);
-        json!({ "container": container(mount) })
-    };
+    // Its name is PROJECT.web.data.
+    let volume = json!([{ "containerPath": "data", "mode": "RW", "persistent": { "size": 1 } }]);
+    let with_volume = json!({ "container": container(volume) });
     [
         Forbidden {
             project: "privilege",
@@ -58,7 +57,7 @@ fn cases(cluster: &Cluster) -> [Forbidden; 5] {
             setup: "project set quota --max volumes=0".to_owned(),
             token: "--role admin",
             job: "image: a:1\nvolumes: ['own:/data']",
-            app: volume("own"),
+            app: with_volume.clone(),
             is_task: false,
             refusal: "exceeds the quota of project quota",
         },
@@ -76,10 +75,10 @@ fn cases(cluster: &Cluster) -> [Forbidden; 5] {
         },
         Forbidden {
             project: "name",
-            setup: "project claim quota --volume theirs".to_owned(),
+            setup: "project claim quota --volume name.web.data".to_owned(),
             token: "--role admin",
-            job: "image: a:1\nvolumes: ['theirs:/data']",
-            app: volume("theirs"),
+            job: "image: a:1\nvolumes: ['name.web.data:/data']",
+            app: with_volume,
             is_task: false,
             refusal: "project quota",
         },
