@@ -7,10 +7,9 @@ import asyncio
 import json
 import sys
 
+import nats
 from nats.js.api import ConsumerConfig
 from nats.js.errors import APIError
-
-import nats
 
 WAIT = 30
 

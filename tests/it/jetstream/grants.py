@@ -3,9 +3,8 @@
 import asyncio
 import sys
 
-from nats.js.errors import APIError
-
 import nats
+from nats.js.errors import APIError
 
 
 async def refused(call, code, text=""):

@@ -7,10 +7,9 @@ import sys
 import threading
 import time
 
+from marathon import MarathonClient
 from marathon.exceptions import ConflictError, NotFoundError
 from marathon.models import MarathonApp, MarathonGroup, MarathonHealthCheck
-
-from marathon import MarathonClient
 
 # The client uses a name that Python has dropped in 3.10.
 collections.Iterable = collections.abc.Iterable
