@@ -421,6 +421,8 @@ impl Hub {
             conn.stage == ConnStage::Open
                 && !conn.is_local
                 && tree.zk().session(conn.session).is_none_or(|s| s.attachment != conn.attachment)
+                // The state may arrive before the reply, which then ends the connection.
+                && (!conn.pipeline.has_logged_close() || conn.is_full())
         });
         let gone: Vec<ConnId> = gone.map(|conn| conn.id).collect();
         for id in gone {

@@ -133,6 +133,12 @@ impl Pipeline {
         Some(first)
     }
 
+    /// Whether the request to close the session has gone to the log, and is not answered yet.
+    pub(super) fn has_logged_close(&self) -> bool {
+        let mut items = self.items.iter();
+        items.any(|(item, _)| matches!(item, PipelineItem::Logged { op: Op::CloseSession, .. }))
+    }
+
     /// The writes that are still queued, if the last one closes the session.
     pub(super) fn writes_before_close(&mut self) -> Vec<ReleasedRequest> {
         let ends =
