@@ -67,7 +67,7 @@ fn the_more_important_gets_the_capacity_of_the_fewest_and_they_are_informed_why(
 }
 
 /// A named volume of the engine, removed at the end.
-struct Volume(String);
+pub struct Volume(pub String);
 
 impl Drop for Volume {
     fn drop(&mut self) {

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{each, sleeper, start, warnings};
+use crate::room::Volume;
 use crate::support::built_image::BuiltImage;
 use crate::support::docker::{docker, require_image};
 use crate::support::files::FileServer;
@@ -65,21 +66,24 @@ fn a_process_has_its_files_and_keeps_its_volume_until_it_is_wiped() {
 fn an_app_of_type_mesos_starts_in_its_sandbox_unless_its_image_names_a_directory() {
     let image = BuiltImage::unique();
     image.build(&["WORKDIR /tmp"]);
+    let db = format!("orch-test-sandbox-{}", std::process::id());
+    // Before the cluster, so that it goes after the containers that use it.
+    let _volume = Volume(format!("{db}.data"));
     let (cluster, marathon) = start(&["docker"]);
     let app = |id: &str, kind: &str, image: &str, cmd: &str| {
         let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } });
-        let volumes = Vec::from_iter((id == "/db").then_some(volume));
+        let volumes = Vec::from_iter((id == db).then_some(volume));
         let container = json!({ "type": kind, "docker": { "image": image }, "volumes": volumes });
         let strategy = json!({ "minimumHealthCapacity": 0, "maximumOverCapacity": 0 });
         let cmd = format!("{cmd}; exec sleep 1000");
         let more = json!({ "cmd": cmd, "container": container, "upgradeStrategy": strategy });
-        marathon.post("/v2/apps", &sleeper(id, more))
+        marathon.post("/v2/apps", &sleeper(&format!("/{id}"), more))
     };
     let count = "mkdir -p data; echo x >>data/n; echo starts=$(wc -l <data/n)";
     let made = [
-        app("/db", "MESOS", require_image(), count),
-        app("/own", "MESOS", &image.name, "echo in=$PWD."),
-        app("/docker", "DOCKER", require_image(), "echo in=$PWD."),
+        app(&db, "MESOS", require_image(), count),
+        app("own", "MESOS", &image.name, "echo in=$PWD."),
+        app("docker", "DOCKER", require_image(), "echo in=$PWD."),
     ];
     made.into_iter().for_each(|reply| drop(marathon.ended(reply)));
     let prints = |job: &str, text: &str| {
@@ -90,9 +94,9 @@ fn an_app_of_type_mesos_starts_in_its_sandbox_unless_its_image_names_a_directory
     };
     prints("own", "in=/tmp.");
     prints("docker", "in=/.");
-    prints("db", "starts=1");
-    marathon.ended(marathon.post("/v2/apps/db/restart", &json!({})));
-    prints("db", "starts=2");
+    prints(&db, "starts=1");
+    marathon.ended(marathon.post(&format!("/v2/apps/{db}/restart"), &json!({})));
+    prints(&db, "starts=2");
 }
 
 #[test]
