@@ -113,14 +113,14 @@ enum ProjectVerb {
     Claim(OwnedName),
     /// Take a host name, path, volume or network from a project; data in a volume stays
     Release(OwnedName),
-    /// Let another project use a host name, path, volume or network
+    /// Let another project use a host name, path, volume, network or job
     Share {
         #[command(flatten)]
         name: OwnedName,
         #[command(flatten)]
         with: ShareWithFlags,
     },
-    /// End the sharing of a host name, path, volume or network
+    /// End the sharing of a host name, path, volume, network or job
     Unshare {
         #[command(flatten)]
         name: OwnedName,
