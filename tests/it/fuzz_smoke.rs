@@ -481,6 +481,7 @@ fn messages() {
         ready: true,
         tasks: Default::default(),
         message: "fine".to_owned(),
+        kind: None,
     };
     let node = NodeSpec {
         name: "n1".parse().unwrap(),

@@ -97,6 +97,7 @@ fn report(node: &str, alloc: u64, status: AllocStatus) -> Command {
         ready: false,
         tasks: BTreeMap::new(),
         message: String::new(),
+        kind: None,
     };
     Command::ReportAllocs {
         node: node.name.clone(),

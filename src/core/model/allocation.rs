@@ -11,7 +11,7 @@ use super::job::{JobSpec, Protocol};
 use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use super::ownership::ClusterName;
-use super::reason::Reason;
+use super::reason::{Reason, legacy};
 use super::resources::Resources;
 use super::run::StepAttempt;
 use super::small_map::SmallMap;
@@ -321,10 +321,37 @@ impl Health {
     }
 }
 
-/// The error prefix of a task that is restarted by its liveness check.
-pub const KILLED_BY_CHECK: &str = "health check failed";
-/// The error prefix of a task that exited successfully by itself.
-pub const EXITED_WITH_0: &str = "exited with code 0";
+/// What a text of an agent is about. Programs act on this; the text has the details for people.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ReportKind {
+    /// Its image is being pulled.
+    Pulling,
+    /// A job that it depends on has to start first.
+    WaitingForJob,
+    /// Its agent has no connection to the servers.
+    CutOff,
+    /// Its runtime does not answer.
+    RuntimeDown,
+    /// Another program has its port.
+    PortInUse,
+    /// It could not be started.
+    NotStarted,
+    /// It runs, and fails a check.
+    CheckFailing,
+    /// Its liveness check has ended it.
+    KilledByCheck,
+    /// It has exited with 0, and has to keep running.
+    CleanExit,
+    /// It has failed in any other way.
+    Exited,
+    /// It has failed more often than it may be restarted.
+    RestartsExhausted,
+    /// One that a later release has added.
+    #[serde(other)]
+    Other,
+}
 
 /// The state of a task, as reported by its agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -362,6 +389,9 @@ pub struct TaskState {
     pub restarts: u32,
     /// The last error; may be empty.
     pub error: String,
+    /// What it is about; none from agents of release 0.3.0, and below format 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_kind: Option<ReportKind>,
     /// The last lines of output before the last failure; may be empty.
     pub output_tail: Sparse<String>,
     /// The result of its liveness check; none before the first one, or without a check.
@@ -379,6 +409,25 @@ pub struct TaskState {
     /// Why its own metrics can't be read; empty if they can, and below format 3.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub scrape_error: Box<str>,
+}
+
+impl TaskState {
+    /// Records its last error.
+    pub fn set_error(&mut self, kind: ReportKind, error: String) {
+        self.error = error;
+        self.error_kind = Some(kind);
+    }
+
+    /// Records that it has no error.
+    pub fn clear_error(&mut self) {
+        self.error.clear();
+        self.error_kind = None;
+    }
+
+    /// Whether its last error is of this kind.
+    pub fn has_error(&self, kind: ReportKind) -> bool {
+        self.error_kind.or_else(|| legacy::report_kind(&self.error)) == Some(kind)
+    }
 }
 
 /// The result of a check.
@@ -454,9 +503,23 @@ pub struct AllocReport {
     /// Its current activity or error, in one line; may be empty.
     #[serde(default)]
     pub message: String,
+    /// What it is about; none for a remark, from agents of release 0.3.0, and below format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<ReportKind>,
 }
 
 impl AllocReport {
+    /// Whether it has what servers of format 3 can't store.
+    pub fn needs_format_4(&self) -> bool {
+        self.kind.is_some() || self.tasks.values().any(|task| task.error_kind.is_some())
+    }
+
+    /// Drops that.
+    pub fn reduce_to_format_3(&mut self) {
+        self.kind = None;
+        self.tasks.values_mut().for_each(|task| task.error_kind = None);
+    }
+
     /// Drops what agents always report and servers of format 2 can't store.
     pub fn reduce_to_format_2(&mut self) {
         for task in self.tasks.values_mut() {

@@ -8,7 +8,7 @@ mod fields;
 pub mod legacy;
 
 use self::fields::{Field, reasons};
-use super::allocation::{AllocStatus, Health, StopReason};
+use super::allocation::{AllocStatus, Health, ReportKind, StopReason};
 use super::deployment::DeploymentId;
 use super::name::{AllocId, JobId, NodeName};
 use super::quota::Measure;
@@ -90,6 +90,8 @@ reasons! {
     "config_changed" => ConfigChanged,
     /// One of its secrets has changed.
     "secret_changed" => SecretChanged { secret: Box<str> },
+    /// What its agent reports, from format 4 on.
+    "reported" => Reported { kind: ReportKind, text: Box<str> },
     /// Its agent reports another status.
     "status" => Status { status: AllocStatus, cause: Sparse<Reason> },
     /// The cluster has set its status.
@@ -298,6 +300,14 @@ reasons! {
     // Migrations
     /// The copy of ZooKeeper's tree differs from its source.
     "copy_differs" => CopyDiffers { difference: Box<str> },
+
+    // Refusals, from format 4 on
+    /// The object does not exist.
+    "not_found" => NotFound { kind: Box<str>, name: Box<str> },
+    /// A change through Marathon's API was drafted from an older state.
+    "draft_outdated" => DraftOutdated,
+    /// An import would replace znodes that clients see.
+    "tree_not_empty" => TreeNotEmpty { nodes: usize, sessions: usize },
 }
 
 impl Reason {
@@ -332,6 +342,7 @@ impl Reason {
             | Self::AfterRejection { cause }
             | Self::Retrying { cause, .. }
             | Self::StepEnded { cause, .. } => cause.code(),
+            Self::Reported { kind, .. } => Some(kind.into()),
             Self::StepPlaced { .. } | Self::AttemptStarted { .. } => Some("placed"),
             Self::PreemptedBy { .. } => Some("preempted"),
             Self::ReclaimedBy { .. } => Some("reclaimed"),
@@ -346,6 +357,15 @@ impl Reason {
             | Self::ChildRunEnded { .. }
             | Self::ChildRunAborted { .. } => Some("child_failed"),
             _ => self.tag(),
+        }
+    }
+
+    /// What it is about, if an agent has reported it.
+    pub fn report_kind(&self) -> Option<ReportKind> {
+        match self {
+            Self::Reported { kind, .. } => Some(*kind),
+            Self::Text(text) => legacy::report_kind(text),
+            _ => None,
         }
     }
 

@@ -5,9 +5,6 @@ use std::fmt;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
-/// The message of an allocation ends with this while an image is pulled.
-pub const PULLING: &str = "pulling its image";
-
 /// Identifies a span. Displayed as a `traceparent`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpanContext {

@@ -222,6 +222,7 @@ impl Cluster {
                 ready: status == AllocStatus::Running,
                 tasks: [(name, task)].into(),
                 message: String::new(),
+                kind: None,
             };
             let node = self.state.node(&alloc.node).expect("a node").clone();
             self.apply(Command::ReportAllocs {

@@ -122,7 +122,10 @@ impl State {
             let mut change = ApplyContext::new(self, stamp);
             change.cells = cells;
             change.trace = request.trace.filter(|_| !change.state.is_format_2());
-            let reply = change.execute(&request.command);
+            let mut reply = change.execute(&request.command);
+            if change.state.format() < super::format::FOURTH {
+                reply = reply.map_err(|rejected| Rejected::new(rejected.code, rejected.message));
+            }
             if reply.is_ok() {
                 let direct = change.events_so_far();
                 change.follow_up();

@@ -14,6 +14,7 @@ use super::projects::ProjectChange;
 use super::table::Change;
 use super::{Command, Rejected, Reply, State};
 use crate::match_command;
+use crate::model::allocation::AllocReport;
 use crate::model::expression::LongNumbers;
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::marathon::LABEL_ID;
@@ -44,7 +45,8 @@ pub const SECOND: u32 = 2;
 pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
-/// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers.
+/// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
+/// agents' reports, and reasons of refusals.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -120,6 +122,9 @@ impl Command {
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } | Self::ResizeJob { spec, .. }
                 if spec.needs_format_4() =>
             {
+                FOURTH
+            }
+            Self::ReportAllocs { reports, .. } if reports.iter().any(AllocReport::needs_format_4) => {
                 FOURTH
             }
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,

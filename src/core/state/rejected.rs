@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::reason::{Reason, legacy};
+use crate::model::sparse::Sparse;
+
 /// A refused command, which changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
@@ -10,6 +13,9 @@ pub struct Rejected {
     pub code: RejectedCode,
     /// What is wrong and what to do, for users.
     pub message: String,
+    /// The same as a value; empty below format 4, and if it only has a text.
+    #[serde(default, skip_serializing_if = "Reason::is_empty")]
+    pub reason: Sparse<Reason>,
 }
 
 /// Stable codes.
@@ -40,11 +46,37 @@ pub enum RejectedCode {
 impl Rejected {
     /// An error with its message.
     pub fn new(code: RejectedCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), reason: Sparse::default() }
+    }
+
+    /// An error with its reason.
+    pub fn because(code: RejectedCode, reason: Reason) -> Self {
+        Self { code, message: legacy::text(&reason), reason: reason.into() }
     }
 
     /// An object of this kind and name does not exist.
     pub fn not_found(kind: &str, name: impl std::fmt::Display) -> Self {
-        Self::new(RejectedCode::NotFound, format!("there is no {kind} {name}"))
+        let reason = Reason::NotFound { kind: kind.into(), name: name.to_string().into() };
+        Self::because(RejectedCode::NotFound, reason)
+    }
+
+    /// The code of its reason, also if a server of an older format has refused.
+    pub fn reason_code(&self) -> Option<&'static str> {
+        self.reason.code().or_else(|| legacy::rejection_code(&self.message))
+    }
+
+    /// As it is stored: without a sentence that its reason gives.
+    pub(super) fn into_stored(self) -> Self {
+        let is_given = self.message == legacy::text(&self.reason);
+        if is_given { Self { message: String::new(), ..self } } else { self }
+    }
+
+    /// The reverse.
+    pub(super) fn into_reply(self) -> Self {
+        if self.message.is_empty() {
+            Self { message: legacy::text(&self.reason), ..self }
+        } else {
+            self
+        }
     }
 }

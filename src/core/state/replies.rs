@@ -85,7 +85,7 @@ impl State {
         let key = request.idempotency_key.as_ref()?;
         let known = self.replies.get(key)?;
         if known.fingerprint == request.fingerprint {
-            return Some(known.reply.clone());
+            return Some(known.reply.clone().map_err(Rejected::into_reply));
         }
         let message =
             format!("the Idempotency-Key {key:?} was used for another request; use a new one");
@@ -102,8 +102,8 @@ impl State {
         if reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Unchecked) {
             return;
         }
-        let (fingerprint, reply) = (request.fingerprint, reply.clone());
-        let remembered = StoredReply { fingerprint, reply, at: stamp.at };
+        let reply = reply.clone().map_err(Rejected::into_stored);
+        let remembered = StoredReply { fingerprint: request.fingerprint, reply, at: stamp.at };
         self.replies.insert(key.clone(), Arc::new(remembered));
         self.replies_order.push_back(key.clone());
         while self.replies_order.len() > IDEMPOTENCY_KEPT {

@@ -17,6 +17,9 @@ pub struct ProblemDetails {
     /// A stable code: `not_found`, `conflict`, `invalid`, `too_large`, `key_reused`,
     /// `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
     pub code: String,
+    /// Why a change was refused, if that has a code of its own, such as `tree_not_empty`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
     /// Each problem in a job file or request body, with its position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<FieldProblem>,

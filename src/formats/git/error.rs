@@ -16,6 +16,9 @@ pub enum GitError {
     Timeout(Millis),
     #[error("the Git server refused the request: {0}")]
     Refused(String),
+    /// The status, and the same in words with the remedy.
+    #[error("the Git server refused the request: HTTP {1}")]
+    Status(u16, String),
     #[error("the Git server sent invalid data: {0}")]
     Invalid(&'static str),
     #[error("the repository has more than {0} {1}; move the files to a smaller one")]

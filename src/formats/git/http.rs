@@ -198,7 +198,7 @@ impl HttpTransport {
             404 => "; check the URL, and for a private repository the credentials",
             _ => "",
         };
-        Err(GitError::Refused(format!("HTTP {status}{remedy}")))
+        Err(GitError::Status(status.as_u16(), format!("{status}{remedy}")))
     }
 }
 

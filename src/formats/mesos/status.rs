@@ -1,8 +1,6 @@
 //! The status of an allocation in Mesos' terms.
 
-use crate::model::allocation::{
-    AllocStatus, Allocation, Desired, Health, KILLED_BY_CHECK, StopReason,
-};
+use crate::model::allocation::{AllocStatus, Allocation, Desired, Health, ReportKind, StopReason};
 use crate::model::node::Node;
 use crate::model::time::Timestamp;
 use crate::view::reason::Render;
@@ -175,7 +173,7 @@ fn state_of(alloc: &Allocation) -> (TaskState, Option<&'static str>) {
         },
         _ if !has_run => (TaskState::Failed, Some("REASON_CONTAINER_LAUNCH_FAILED")),
         (AllocStatus::Stopped, Desired::Run) => (TaskState::Gone, Some("REASON_AGENT_RESTARTED")),
-        _ if tasks().any(|task| task.error.starts_with(KILLED_BY_CHECK)) => {
+        _ if tasks().any(|task| task.has_error(ReportKind::KilledByCheck)) => {
             (TaskState::Killed, Some(HEALTH_CHANGED))
         }
         _ if tasks().any(|task| task.oom_killed) => {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::allocation::{AllocReport, AllocStatus, TaskState};
+use crate::model::allocation::{AllocReport, AllocStatus, ReportKind, TaskState};
 use crate::model::name::{AllocId, TaskName};
 use crate::model::reason::legacy;
 use crate::model::time::{Millis, Timestamp};
@@ -129,7 +129,7 @@ fn format_alloc_end(report: &AllocReport) -> String {
 fn format_task_end(task: &TaskState) -> String {
     let error = task.error.as_str();
     match task.exit_code {
-        _ if legacy::is_start_failure(error) => error.to_owned(),
+        _ if task.has_error(ReportKind::NotStarted) => error.to_owned(),
         Some(code) if !legacy::has_exit_status(error) => {
             format!("ended: {error} (exit code {code})")
         }
@@ -151,6 +151,7 @@ mod tests {
             ready: false,
             tasks: [("web".parse().unwrap(), task)].into(),
             message: message.to_owned(),
+            kind: None,
         }
     }
 

@@ -173,6 +173,7 @@ mod tests {
             ready: true,
             tasks: BTreeMap::new(),
             message: message.to_owned(),
+            kind: None,
         }
     }
 

@@ -314,6 +314,7 @@ fn report(alloc: &Allocation, ready: bool) -> AllocReport {
         ready,
         tasks: BTreeMap::new(),
         message: String::new(),
+        kind: None,
     }
 }
 

@@ -145,6 +145,7 @@ impl ScheduleBench {
                     ready: true,
                     tasks: BTreeMap::new(),
                     message: String::new(),
+                    kind: None,
                 })
                 .collect();
             let (node, agent_id) = (node.name.clone(), node.agent_id);

@@ -193,6 +193,7 @@ impl SimulatedWorker {
                 ready: running,
                 tasks: BTreeMap::new(),
                 message: String::new(),
+                kind: None,
             })
         });
         let Ok(reports) = reports.map(|report| report.map(Into::into)).collect() else {

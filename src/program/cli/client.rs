@@ -37,6 +37,7 @@ use crate::env::retry::Backoff;
 use crate::env::root_cause;
 use crate::jobs::job_file::problem_lines;
 use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
+use crate::model::reason::legacy;
 use crate::model::trace::SpanContext;
 use crate::net::OsNet;
 use crate::view::Page;
@@ -622,6 +623,8 @@ pub(super) fn parse_error(
         );
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);
+    let sent = problem.reason_code.as_deref();
+    failure.reason_code = sent.or_else(|| legacy::rejection_code(&problem.detail)).map(Box::from);
     if problem.code == "no_leader" {
         failure.hint = "orch server ls; a majority of the servers must be running".to_owned();
     }

@@ -29,6 +29,8 @@ pub(super) struct Failure {
     pub(super) details: String,
     /// What to try, printed after `try:`; may be empty.
     pub(super) hint: String,
+    /// The code of the reason for which the cluster has refused.
+    pub(super) reason_code: Option<Box<str>>,
     /// Whether a retry may succeed.
     pub(super) retryable: bool,
 }
@@ -40,6 +42,7 @@ impl Failure {
             message: what.into(),
             details: String::new(),
             hint: String::new(),
+            reason_code: None,
             retryable: false,
         }
     }

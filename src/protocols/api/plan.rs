@@ -384,6 +384,7 @@ impl DryRun {
             ready: true,
             tasks: tasks.map(|task| (task.name.clone(), started.clone())).collect(),
             message: String::new(),
+            kind: None,
         }
     }
 }

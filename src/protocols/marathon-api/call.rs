@@ -21,9 +21,10 @@ use crate::control::{Caller, Context, admission, blocking};
 use crate::http::extract::{body_within, pairs_of};
 use crate::limits::{API_SMALL_BODY_BYTES, MARATHON_BODY_BYTES_MAX};
 use crate::model::access::Verb;
-use crate::model::reason::legacy;
+use crate::model::reason::Reason;
 use crate::state::JobChange;
 use crate::state::marathon::{MarathonChange, MarathonDeploy};
+use crate::view::reason::Render;
 
 /// How often a change is drafted again after a conflict with a concurrent one. Internal.
 const DRAFTS_MAX: usize = 64;
@@ -243,11 +244,11 @@ impl MarathonCall {
                 Ok(_) => {
                     return Ok((outcome, StartedDeployment { id, version, warnings, targets }));
                 }
-                Err(problem) if legacy::is_outdated(&problem.detail) => {}
+                Err(problem) if problem.reason_code == Reason::DraftOutdated.code() => {}
                 Err(problem) => return Err(problem.into()),
             }
         }
-        Err(MarathonError::conflict(legacy::OUTDATED))
+        Err(MarathonError::conflict(Reason::DraftOutdated.sentence()))
     }
 
     /// Replaces the new definitions of a deployment by their admitted jobs.

@@ -25,10 +25,9 @@ use crate::consensus::View;
 use crate::control::StreamSlot;
 use crate::http::sse::KEEP_ALIVE_INTERVAL;
 use crate::model::access::Verb;
-use crate::model::allocation::{AllocStatus, Health};
+use crate::model::allocation::{AllocStatus, Health, ReportKind};
 use crate::model::marathon::{self, DefinitionKind, DeploymentPlan, FormerVersion, PlanAction};
 use crate::model::name::{AllocId, JobId, ProjectName};
-use crate::model::reason::legacy;
 use crate::model::time::Timestamp;
 use crate::state::marathon::PlanRecord;
 use crate::state::{
@@ -340,8 +339,14 @@ impl MarathonEventReader {
         let latest = task((&state, self.at), (&app, &job), state.alloc(*alloc)?, &ports);
         let (mut task, mut sent) = (MarathonTaskView { restarts: sent.restarts, ..latest }, sent);
         let is_app = kind_of(&job, task.app) == DefinitionKind::App && check_count(task.spec) > 0;
+        let is_killed = match message.report_kind() {
+            Some(ReportKind::RestartsExhausted) => {
+                task.alloc.tasks.values().any(|task| task.has_error(ReportKind::KilledByCheck))
+            }
+            kind => kind == Some(ReportKind::KilledByCheck),
+        };
         let message = &message.sentence();
-        if is_app && !sent.is_killed && legacy::is_killed_by_check(message) {
+        if is_app && !sent.is_killed && is_killed {
             self.health(&task, &job, false, &mut sent);
             let more =
                 json!({ "reason": message, "host": task.host(), "slaveId": task.alloc.node });

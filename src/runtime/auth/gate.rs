@@ -15,7 +15,7 @@ use super::credentials::PresentedCertificate;
 use super::identity::MemberIdentity;
 use super::members::GrpcCaller;
 use crate::model::access::MemberRole;
-use crate::rpc::RETIRED;
+use crate::rpc::{RETIRED, REVOKED};
 
 /// The callers that may use a method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,6 +134,7 @@ impl GateRules {
                  join --role {}",
                 member.role
             ));
+            status.metadata_mut().insert(REVOKED, 1.into());
             if member.role == MemberRole::Server {
                 // It stops itself, as any server that was removed.
                 status.metadata_mut().insert(RETIRED, 1.into());

@@ -43,6 +43,9 @@ impl TryFrom<v1::ServerInfo> for Server {
 /// Metadata of an error: the caller is a server that was removed from the cluster.
 pub const RETIRED: &str = "orch-retired";
 
+/// Metadata of an error: the certificate of the caller was revoked.
+pub const REVOKED: &str = "orch-revoked";
+
 /// Metadata of `NOT_FOUND` for a file: the state shows that no server has received it.
 pub const NEVER_STORED: &str = "orch-never-stored";
 

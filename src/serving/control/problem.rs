@@ -22,6 +22,8 @@ pub struct Problem {
     pub status: StatusCode,
     /// Error code for programs; never changes.
     pub code: &'static str,
+    /// The code of the reason for which a command was refused.
+    pub reason_code: Option<&'static str>,
     /// Error message.
     pub detail: String,
     /// All problems of an invalid input.
@@ -36,8 +38,15 @@ impl Problem {
     /// An error without field problems.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         let retry_after = (status == StatusCode::SERVICE_UNAVAILABLE).then_some(RETRY_AFTER_SECS);
-        let (detail, problems) = (detail.into(), Vec::new());
-        Self { status, code, detail, problems, oldest_index: None, retry_after }
+        Self {
+            status,
+            code,
+            reason_code: None,
+            detail: detail.into(),
+            problems: Vec::new(),
+            oldest_index: None,
+            retry_after,
+        }
     }
 
     /// A caller or address has exceeded the rate limit that `flag` sets.
@@ -106,6 +115,7 @@ impl Problem {
             status: self.status.as_u16(),
             detail: self.detail.clone(),
             code: self.code.to_owned(),
+            reason_code: self.reason_code.map(str::to_owned),
             problems: self.problems.clone(),
             oldest_index: self.oldest_index,
         }
@@ -173,7 +183,7 @@ impl From<Rejected> for Problem {
             RejectedCode::Unchecked => (StatusCode::CONFLICT, UNCHECKED),
             RejectedCode::Postponed => (StatusCode::SERVICE_UNAVAILABLE, "throttled"),
         };
-        Self::new(status, code, rejected.message)
+        Self { reason_code: rejected.reason_code(), ..Self::new(status, code, rejected.message) }
     }
 }
 

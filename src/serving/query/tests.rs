@@ -75,6 +75,7 @@ impl Cluster {
                 ready: health == Health::Healthy,
                 tasks: spec.tasks.iter().map(|t| (t.name.clone(), task.clone())).collect(),
                 message: error.to_owned(),
+                kind: None,
             });
         }
         for (node, reports) in reports {
@@ -200,6 +201,7 @@ fn some_replicas_up_and_some_failing_is_degraded() {
         ready: false,
         tasks: BTreeMap::new(),
         message: "gone".into(),
+        kind: None,
     };
     cluster.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     assert_eq!(cluster.word(&web), "degraded");

@@ -96,6 +96,7 @@ impl TestApi {
                 ready: word.ready,
                 tasks: spec.tasks.iter().map(|t| (t.name.clone(), task.clone())).collect(),
                 message: word.message,
+                kind: None,
             };
             let (node, agent_id) = (alloc.node.clone(), 1);
             self.propose(Command::ReportAllocs { node, agent_id, reports: vec![report] }).await;
@@ -114,6 +115,7 @@ impl TestApi {
                 ready: false,
                 tasks: BTreeMap::new(),
                 message: String::new(),
+                kind: None,
             };
             let (node, agent_id) = (alloc.node.clone(), 1);
             self.propose(Command::ReportAllocs { node, agent_id, reports: vec![report] }).await;

@@ -237,6 +237,7 @@ impl TestApi {
                 ready: true,
                 tasks: spec.tasks.iter().map(|t| (t.name.clone(), task.clone())).collect(),
                 message: String::new(),
+                kind: None,
             };
             let (node, agent_id) = (alloc.node.clone(), 1);
             self.propose(Command::ReportAllocs { node, agent_id, reports: vec![report] }).await;

@@ -190,6 +190,7 @@ pub fn running(order: &Assignment) -> AllocReport {
         ready: true,
         tasks: BTreeMap::new(),
         message: String::new(),
+        kind: None,
     }
 }
 

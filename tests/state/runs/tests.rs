@@ -146,6 +146,7 @@ impl Played {
             ready: false,
             tasks: [(name, task)].into(),
             message: String::new(),
+            kind: None,
         };
         let node = Node::example("n1");
         let (node, agent_id) = (node.name.clone(), node.agent_id);

@@ -6,7 +6,7 @@ use super::golden::{golden, read_golden};
 use super::*;
 use crate::model::reason::{Reason, legacy};
 use crate::model::time::Millis;
-use crate::state::format::{SECOND, THIRD};
+use crate::state::format::{FOURTH, SECOND, THIRD};
 
 /// The first column of `reasons.txt`, which has a line for each variant.
 fn examples() -> Vec<Reason> {
@@ -38,8 +38,29 @@ fn the_manual_lists_every_code() {
     let (_, table) =
         include_str!("../../../src/manual/api.md").split_once("| `reason_code` |").unwrap();
     let listed = table.lines().skip(2).map_while(|row| row.split('`').nth(1));
-    let codes: BTreeSet<_> = examples().iter().filter_map(Reason::code).collect();
+    // The kinds of reports have a table of their own.
+    let others = examples().into_iter().filter(|reason| reason.report_kind().is_none());
+    let codes: BTreeSet<_> = others.filter_map(|reason| reason.code()).collect();
     assert_eq!(listed.collect::<BTreeSet<_>>(), codes);
+}
+
+#[test]
+fn a_refusal_is_stored_as_a_value_from_format_4_on() {
+    let sentence = "there is no job web";
+    for format in [THIRD, FOURTH] {
+        let mut state = State::default();
+        let stamp = |index| Stamp { index, at: Timestamp(0) };
+        state.apply(stamp(1), &Command::RaiseFormat { format }.into());
+        let stop = Command::StopJob { job: service("web", 1).id(), purge: false };
+        let request = Request { idempotency_key: Some("key".into()), ..Request::from(stop) };
+        let refused = state.apply(stamp(2), &request).reply.unwrap_err();
+        assert_eq!(refused.message, sentence);
+        assert_eq!(refused.reason_code(), (format == FOURTH).then_some("not_found"));
+        assert_eq!(state.apply(stamp(3), &request).reply, Err(refused));
+        let stored = bytes_of(&state);
+        let has_sentence = stored.windows(sentence.len()).any(|part| part == sentence.as_bytes());
+        assert_eq!(has_sentence, format == THIRD);
+    }
 }
 
 #[test]

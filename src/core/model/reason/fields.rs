@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::{
     AllocId, AllocStatus, DeploymentId, Health, JobId, Measure, Millis, NodeName, Reason,
-    RunStatus, SecretId, StepFailure, StepStatus, Timestamp,
+    ReportKind, RunStatus, SecretId, StepFailure, StepStatus, Timestamp,
 };
 use crate::sparse::{Sparse, StaticDefault};
 
@@ -209,4 +209,4 @@ macro_rules! small_fields {
 }
 small_fields!(bool, u8, u32, u64, usize, Option<u64>, Millis, Timestamp, AllocId, DeploymentId);
 small_fields!(NodeName, Option<NodeName>, Box<JobId>, Box<SecretId>);
-small_fields!(AllocStatus, Health, Measure, RunStatus, StepFailure, StepStatus);
+small_fields!(AllocStatus, Health, Measure, ReportKind, RunStatus, StepFailure, StepStatus);

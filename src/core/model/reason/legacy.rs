@@ -1,16 +1,16 @@
-//! The sentences of formats 1 and 2, and the only code that parses a reason: one that those
-//! formats stored, that a server of their releases sends, or that an agent reports as text.
+//! The sentences of older formats, and the only code that parses a sentence of orch: one that such
+//! a format has stored, or that a server or an agent of its release sends.
 //!
-//! Never reword a text here: below format 3, all servers have to write the same bytes.
+//! Never reword a text here: in those formats, all servers have to write the same bytes.
 
 use super::Reason;
-use crate::model::allocation::{EXITED_WITH_0, KILLED_BY_CHECK};
+use crate::model::allocation::ReportKind;
 use crate::model::run::StepStatus;
 
 const REVERTING: &str = "; going back to version";
 
 /// The refusal of a change through Marathon's API that was drafted from an older state.
-pub const OUTDATED: &str = "apps have changed while the request was checked; try again";
+const OUTDATED: &str = "apps have changed while the request was checked; try again";
 
 /// How the stored warning about a port of an app that is not exposed begins.
 pub const NOT_EXPOSED: &str = "labels (lost): orch's proxies don't serve port";
@@ -214,6 +214,14 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         Reason::CopyDiffers { difference } => {
             format!("the copy differs from the source: {difference}")
         }
+        Reason::Reported { text, .. } => text.to_string(),
+        Reason::NotFound { kind, name } => format!("there is no {kind} {name}"),
+        Reason::DraftOutdated => OUTDATED.into(),
+        Reason::TreeNotEmpty { nodes, sessions } => format!(
+            "the tree that clients see here is not empty ({nodes} nodes, {sessions} sessions); \
+             remove it first (orch zk rm -r), or use orch zk import with --existing (only replace \
+             brings the source's sessions along)"
+        ),
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
         | Reason::BudgetWarning { .. }
@@ -289,14 +297,20 @@ pub fn refusal_code(reason: &str, project: &str) -> Option<&'static str> {
     Some(if at == 0 { "project_inactive" } else { "quota" })
 }
 
-/// Whether an import was refused because it would replace znodes that clients see.
-pub fn is_tree_not_empty(refusal: &str) -> bool {
-    refusal.contains("the tree that clients see here is not empty")
+/// The code of a refusal of a command, if programs act on it.
+pub fn rejection_code(message: &str) -> Option<&'static str> {
+    match message {
+        OUTDATED => Some("draft_outdated"),
+        _ if message.contains("the tree that clients see here is not empty") => {
+            Some("tree_not_empty")
+        }
+        _ => None,
+    }
 }
 
-/// Whether a refused change through Marathon's API can be drafted again.
-pub fn is_outdated(refusal: &str) -> bool {
-    refusal == OUTDATED
+/// Whether a member was refused because its certificate was revoked.
+pub fn is_revocation(message: &str) -> bool {
+    message.contains("revoked")
 }
 
 /// Whether a stored warning about an app says that a port is not exposed.
@@ -304,14 +318,15 @@ pub fn is_not_exposed(warning: &str) -> bool {
     warning.starts_with(NOT_EXPOSED)
 }
 
-/// Whether an agent's message says that a liveness check has killed a task.
-pub fn is_killed_by_check(message: &str) -> bool {
-    message.contains(KILLED_BY_CHECK)
-}
-
-/// Whether an agent's error says only that a task has exited successfully.
-pub fn is_clean_exit(error: &str) -> bool {
-    error.starts_with(EXITED_WITH_0)
+/// What the text of an agent is about, if programs act on it.
+pub fn report_kind(text: &str) -> Option<ReportKind> {
+    match text {
+        _ if text.starts_with("could not") => Some(ReportKind::NotStarted),
+        _ if text.starts_with("exited with code 0") => Some(ReportKind::CleanExit),
+        _ if text.contains("health check failed") => Some(ReportKind::KilledByCheck),
+        _ if text.ends_with("pulling its image") => Some(ReportKind::Pulling),
+        _ => None,
+    }
 }
 
 /// Whether an agent's message mentions the restarts of a task.
@@ -327,11 +342,6 @@ pub fn mentions_memory(error: &str) -> bool {
 /// Whether an agent's error mentions an exit code.
 pub fn mentions_exit_code(error: &str, code: i32) -> bool {
     error.contains(&code.to_string())
-}
-
-/// Whether the error of a task is that it could not be started.
-pub fn is_start_failure(error: &str) -> bool {
-    error.starts_with("could not")
 }
 
 /// Whether the error of a task includes how it has ended.

@@ -93,6 +93,7 @@ impl World {
             ready: running,
             tasks: BTreeMap::new(),
             message: String::new(),
+            kind: None,
         };
         let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
         let node = alloc.node.clone();

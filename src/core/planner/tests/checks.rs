@@ -171,6 +171,7 @@ fn a_restart_of_the_canary_fails_the_check() {
         ready: true,
         tasks: [("web".parse().unwrap(), task)].into(),
         message: String::new(),
+        kind: None,
     }];
     let agent_id = cluster.state.node(&canary.node).unwrap().agent_id;
     cluster.apply(Command::ReportAllocs { node: canary.node.clone(), agent_id, reports });

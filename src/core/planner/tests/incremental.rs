@@ -62,6 +62,7 @@ impl Leader {
                 ready: false,
                 tasks: Default::default(),
                 message: String::new(),
+                kind: None,
             }];
             let (node, agent_id) = (alloc.node.clone(), state.node(&alloc.node).unwrap().agent_id);
             self.cluster.apply(Command::ReportAllocs { node, agent_id, reports });

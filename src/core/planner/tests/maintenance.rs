@@ -20,6 +20,7 @@ impl Cluster {
             ready,
             tasks: BTreeMap::new(),
             message: String::new(),
+            kind: None,
         };
         let (node, agent_id) = (node.name.clone(), node.agent_id);
         self.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });

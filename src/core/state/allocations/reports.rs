@@ -45,7 +45,11 @@ impl ApplyContext<'_> {
         let at = self.stamp.at;
         alloc.status = report.status;
         alloc.health = report.health;
-        alloc.message = Reason::Text(truncate(&report.message, MESSAGE_BYTES_MAX)).into();
+        let text = truncate(&report.message, MESSAGE_BYTES_MAX);
+        alloc.message = match report.kind.filter(|_| !text.is_empty()) {
+            Some(kind) => Reason::Reported { kind, text: text.into() }.into(),
+            None => Reason::Text(text).into(),
+        };
         let spec = self.state.spec_of(&alloc).cloned();
         alloc.tasks = report
             .tasks

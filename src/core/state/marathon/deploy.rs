@@ -9,7 +9,7 @@ use crate::limits::{LARGE_REQUEST_BYTES_MAX, MARATHON_DEFINITIONS_MAX, MARATHON_
 use crate::model::autoscale::{PIN_DEFAULT, ScalingCause, ScalingDecision};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::Reason;
 use crate::model::work::{self, MILLISECOND};
 use crate::state::format::{FOURTH, SECOND, THIRD};
 use crate::state::projects::SpecOrigin;
@@ -17,7 +17,7 @@ use crate::state::table::Change;
 use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, Reply, State, cost};
 
 fn outdated() -> Rejected {
-    Rejected::new(RejectedCode::Conflict, legacy::OUTDATED)
+    Rejected::because(RejectedCode::Conflict, Reason::DraftOutdated)
 }
 
 impl Change for MarathonChange {

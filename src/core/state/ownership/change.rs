@@ -85,7 +85,7 @@ impl ApplyContext<'_> {
             }
             // It may be mistyped.
             (NameAction::Share(_), None) if name.named_after().is_none() => {
-                let Rejected { code, message } = unknown();
+                let Rejected { code, message, .. } = unknown();
                 let message = format!(
                     "{message}, or for a new one: orch project claim {project} {}",
                     name.flag()

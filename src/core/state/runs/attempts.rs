@@ -91,7 +91,7 @@ impl ApplyContext<'_> {
             .and_then(|(spec, artifacts)| Ok((self.accept_step(&id.job, task, spec)?, artifacts)));
         let (spec, artifacts) = match accepted {
             Ok(accepted) => accepted,
-            Err(Rejected { code, message }) => {
+            Err(Rejected { code, message, .. }) => {
                 match code {
                     RejectedCode::Unchecked => self.wait_for_scanner(&mut run, step, cell, message),
                     _ => self.end_cell(

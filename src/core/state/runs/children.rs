@@ -161,10 +161,10 @@ impl ApplyContext<'_> {
         self.trace = outer;
         let number = match started {
             Ok(number) => number,
-            Err(Rejected { code: RejectedCode::Unchecked, message }) => {
+            Err(Rejected { code: RejectedCode::Unchecked, message, .. }) => {
                 return self.wait_for_scanner(run, index, at, message);
             }
-            Err(Rejected { code, message }) => {
+            Err(Rejected { code, message, .. }) => {
                 let why = Reason::Refused { error: message.into() };
                 if is_workflow && code == RejectedCode::TooLarge && self.state.is_bounded() {
                     self.abort_later(run, index, &why);

@@ -714,14 +714,9 @@ impl ApplyContext<'_> {
         let tree = &self.state.zk;
         let own = ZnodeTree::default().node_count() + self.state.master_znode_count();
         if tree.node_count() > own || tree.session_count() > 0 {
-            let message = format!(
-                "the tree that clients see here is not empty ({} nodes, {} sessions); remove it \
-                 first (orch zk rm -r), or use orch zk import with --existing (only replace brings \
-                 the source's sessions along)",
-                tree.node_count(),
-                tree.session_count()
-            );
-            return Err(refuse(RejectedCode::Conflict, message));
+            let reason =
+                Reason::TreeNotEmpty { nodes: tree.node_count(), sessions: tree.session_count() };
+            return Err(Rejected::because(RejectedCode::Conflict, reason));
         }
         Ok(())
     }

@@ -7,12 +7,13 @@ use std::ops::Range;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::model::allocation::{AllocStatus, Allocation, Desired, Health, TaskPhase, TaskState};
+use crate::model::allocation::{
+    AllocStatus, Allocation, Desired, Health, ReportKind, TaskPhase, TaskState,
+};
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::job::{JobSpec, PortSpec, TaskSpec, VolumeSource};
 use crate::model::marathon::{instance_id, task_id};
 use crate::model::node::{Node, NodeState};
-use crate::model::reason::legacy;
 use crate::model::time::Timestamp;
 use crate::view::reason::Render;
 use crate::view::time::Time;
@@ -194,7 +195,7 @@ impl<'t> MarathonTaskView<'t> {
         // The error is cleared at the next start.
         let is_clean = |task: &TaskState| {
             task.exit_code == Some(0)
-                && (task.error.is_empty() || legacy::is_clean_exit(&task.error))
+                && (task.error.is_empty() || task.has_error(ReportKind::CleanExit))
         };
         let has_finished = ended.peek().is_some() && ended.all(is_clean);
         state_names(if has_finished { AllocStatus::Complete } else { AllocStatus::Failed })
@@ -326,7 +327,7 @@ impl<'t> MarathonTaskView<'t> {
     pub fn failure(&self) -> Option<(Timestamp, Value)> {
         let alloc = self.alloc;
         let failed = alloc.tasks.values().find(|task| !task.error.is_empty());
-        if failed.is_some_and(|task| legacy::is_clean_exit(&task.error)) {
+        if failed.is_some_and(|task| task.has_error(ReportKind::CleanExit)) {
             return None;
         }
         // A task that waits for its restart has the ID of that already.

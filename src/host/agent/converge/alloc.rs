@@ -10,13 +10,12 @@ use super::start_order::StartupProgress;
 use super::task::{ObservedState, Op, Task};
 use crate::limits::{MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX};
 use crate::model::allocation::{
-    AllocReport, AllocStatus, Assignment, Health, TaskPhase, TaskState,
+    AllocReport, AllocStatus, Assignment, Health, ReportKind, TaskPhase, TaskState,
 };
 use crate::model::image::ImageChoice;
 use crate::model::job::{JobKind, TaskSpec};
 use crate::model::name::TaskName;
 use crate::model::time::{Millis, Timestamp};
-use crate::model::trace::PULLING;
 
 /// An allocation as the agent knows it; survives restarts of the agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -280,47 +279,63 @@ impl Alloc {
         all
     }
 
-    fn message(&self) -> String {
+    /// Its current activity or error; may be empty.
+    fn message(&self) -> (Option<ReportKind>, String) {
+        let spec = &self.assignment.spec;
         if let Some(failing) = &self.failing {
-            return failing.clone();
+            let ended = self.tasks.values().filter(|task| task.state.phase == TaskPhase::Ended);
+            let kind = match ended.filter_map(|task| task.state.error_kind).next() {
+                _ if self.misplaced => Some(ReportKind::PortInUse),
+                Some(_) if spec.restart.attempts > 0 => Some(ReportKind::RestartsExhausted),
+                kind => kind,
+            };
+            return (kind, failing.clone());
         }
         if self.only_cut_off() && self.outcome.is_none() {
-            return self.cut_off_message();
+            return (Some(ReportKind::CutOff), self.cut_off_message());
         }
         if let Some((job, _)) = self.startup.waits_for.as_ref().filter(|_| self.is_down()) {
-            return format!(
-                "waiting for {} to start first",
-                job.relative_to(&self.assignment.spec.project)
-            );
+            let text = format!("waiting for {} to start first", job.relative_to(&spec.project));
+            return (Some(ReportKind::WaitingForJob), text);
         }
         let alone = self.tasks.len() == 1;
         for (name, task) in &self.tasks {
-            let text = match task.state.phase {
-                TaskPhase::Pulling => PULLING.to_owned(),
-                TaskPhase::Starting if task.op == Some(Op::Start) => task.progress.clone(),
-                TaskPhase::Waiting | TaskPhase::Pending => task.state.error.clone(),
-                TaskPhase::Running => match &task.kill {
-                    Some(reason) => reason.clone(),
-                    None if task.is_unknown(self.spec_of(name)) => {
-                        format!("the {} runtime does not answer; task state unknown", task.runtime)
-                    }
-                    None if !task.trouble.is_empty() => task.trouble.clone(),
-                    None if !task.warning.is_empty() => task.warning.clone(),
-                    None => task.unready_reason(),
-                },
-                TaskPhase::Ended if task.done && !self.is_batch() => {
-                    "complete: exited with code 0".to_owned()
-                }
-                _ => String::new(),
-            };
+            let (kind, text) = self.task_message(name, task);
             if !text.is_empty() {
-                return if alone { text } else { format!("{name}: {text}") };
+                return (kind, if alone { text } else { format!("{name}: {text}") });
             }
         }
-        String::new()
+        (None, String::new())
+    }
+
+    fn task_message(&self, name: &TaskName, task: &Task) -> (Option<ReportKind>, String) {
+        match task.state.phase {
+            TaskPhase::Pulling => (Some(ReportKind::Pulling), "pulling its image".to_owned()),
+            TaskPhase::Starting if task.op == Some(Op::Start) => (None, task.progress.clone()),
+            TaskPhase::Waiting | TaskPhase::Pending => {
+                (task.state.error_kind, task.state.error.clone())
+            }
+            TaskPhase::Running => match &task.kill {
+                Some(reason) => {
+                    (task.killed_by_check.then_some(ReportKind::KilledByCheck), reason.clone())
+                }
+                None if task.is_unknown(self.spec_of(name)) => (
+                    Some(ReportKind::RuntimeDown),
+                    format!("the {} runtime does not answer; task state unknown", task.runtime),
+                ),
+                None if !task.trouble.is_empty() => (None, task.trouble.clone()),
+                None if !task.warning.is_empty() => (None, task.warning.clone()),
+                None => (Some(ReportKind::CheckFailing), task.unready_reason()),
+            },
+            TaskPhase::Ended if task.done && !self.is_batch() => {
+                (None, "complete: exited with code 0".to_owned())
+            }
+            _ => (None, String::new()),
+        }
     }
 
     pub(super) fn report(&self) -> AllocReport {
+        let (kind, message) = self.message();
         AllocReport {
             id: self.assignment.id,
             generation: self.generation,
@@ -332,7 +347,8 @@ impl Alloc {
                 .iter()
                 .map(|(name, task)| (name.clone(), bounded(&task.state)))
                 .collect(),
-            message: truncate(&self.message()),
+            message: truncate(&message),
+            kind,
         }
     }
 }

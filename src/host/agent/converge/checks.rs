@@ -9,7 +9,7 @@ use super::event::{CheckKind, CheckOutcome};
 use super::machine::AllocReconciler;
 use super::task::{ObservedState, Op, Task};
 use crate::agent::launch_spec::TaskKey;
-use crate::model::allocation::{Assignment, CheckResult, Health, KILLED_BY_CHECK};
+use crate::model::allocation::{Assignment, CheckResult, Health};
 use crate::model::time::{Millis, Timestamp};
 use std::sync::Arc;
 
@@ -72,7 +72,8 @@ impl AllocReconciler {
                     task.health = Health::Unhealthy;
                     // If the runtime is unavailable, the check may fail although the task is
                     // healthy. It is repeated when the runtime answers.
-                    task.kill = (up && known).then(|| format!("{KILLED_BY_CHECK}: {reason}"));
+                    task.kill = (up && known).then(|| format!("health check failed: {reason}"));
+                    task.killed_by_check = task.kill.is_some();
                 }
                 (CheckKind::Liveness, CheckOutcome::Pending(_)) | (CheckKind::Readiness, _) => {}
             }

@@ -11,7 +11,7 @@ use super::unknown::PendingStop;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::ListedTask;
 use crate::limits::ENDED_ALLOCATION_KEPT_MS;
-use crate::model::allocation::{AllocStatus, Assignment, TaskPhase};
+use crate::model::allocation::{AllocStatus, Assignment, ReportKind, TaskPhase};
 use crate::model::name::AllocId;
 use crate::model::time::{Millis, Timestamp};
 
@@ -373,7 +373,7 @@ impl AllocReconciler {
                     && task.op.is_none()
                     && task.state.phase != TaskPhase::Ended
                 {
-                    task.state.error = message.to_owned();
+                    task.state.set_error(ReportKind::RuntimeDown, message.to_owned());
                     self.touched.insert(*id);
                 }
             }

@@ -6,7 +6,7 @@ use super::machine::AllocReconciler;
 use super::task::{ObservedState, Op, Task};
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{RuntimeError, TaskCondition, TaskExit};
-use crate::model::allocation::{EXITED_WITH_0, Health, TaskPhase};
+use crate::model::allocation::{Health, ReportKind, TaskPhase};
 use crate::model::incident::ExitRecord;
 use crate::model::job::RestartPolicy;
 use crate::model::resources::ByteSize;
@@ -296,6 +296,13 @@ impl AllocReconciler {
             let asked = std::mem::take(&mut task.asked);
             // A batch task that handles the stop signal may exit with 0 before its work is done.
             let is_complete = may_end && exit.code == 0 && !(batch && task.kill.is_some());
+            let kind = match std::mem::take(&mut task.killed_by_check) {
+                true => ReportKind::KilledByCheck,
+                false if exit.code == 0 && !exit.oom_killed && !may_end && task.kill.is_none() => {
+                    ReportKind::CleanExit
+                }
+                false => ReportKind::Exited,
+            };
             let reason = match task.kill.take() {
                 Some(reason) if exit.oom_killed => {
                     format!("{reason}; {}", out_of_memory(&exit, limit))
@@ -334,14 +341,14 @@ impl AllocReconciler {
             if !failed {
                 task.done = true;
                 task.state.outputs = exit.outputs.into();
-                task.state.error.clear();
+                task.state.clear_error();
                 return None;
             }
             task.state.output_tail = exit.tail.into();
-            Some(how)
+            Some((kind, how))
         });
-        if let Some(reason) = verdict.flatten() {
-            self.on_failure(now, key, reason);
+        if let Some((kind, reason)) = verdict.flatten() {
+            self.on_failure(now, key, kind, reason);
         }
     }
 
@@ -351,17 +358,17 @@ impl AllocReconciler {
         self.update_task(key, |task, _| {
             task.state.exits.get_or_insert_default().record(record, false)
         });
-        self.on_failure(now, key, reason);
+        self.on_failure(now, key, ReportKind::NotStarted, reason);
     }
 
     /// Counts a failure: restarts the task, or fails its allocation.
-    fn on_failure(&mut self, now: Timestamp, key: &TaskKey, reason: String) {
+    fn on_failure(&mut self, now: Timestamp, key: &TaskKey, kind: ReportKind, reason: String) {
         let jitter = self.random();
         let Some(alloc) = self.allocs.get_mut(&key.alloc) else { return };
         let policy = alloc.assignment.spec.restart.clone();
         let alone = alloc.tasks.len() == 1;
         let Some(task) = alloc.tasks.get_mut(&key.task) else { return };
-        task.state.error.clone_from(&reason);
+        task.state.set_error(kind, reason.clone());
         task.state.phase = TaskPhase::Waiting;
         while task.recent.front().is_some_and(|at| now.since(*at) >= policy.within) {
             task.recent.pop_front();
@@ -414,7 +421,7 @@ impl AllocReconciler {
         let runtime = self.update_task(key, |task, _| {
             task.delay_retry(now);
             task.seen = ObservedState::Unknown;
-            task.state.error = message;
+            task.state.set_error(ReportKind::RuntimeDown, message);
             task.runtime
         });
         if let Some(runtime) = runtime {
@@ -449,7 +456,7 @@ fn describe(exit: &TaskExit, memory: Option<u64>) -> String {
         // Another of its processes was killed, possibly long ago.
         code if exit.oom_killed => format!("exit code {code}; {}", out_of_memory(exit, memory)),
         code @ 129..=192 => format!("killed by signal {}{}", code - 128, signal_name(code - 128)),
-        0 => format!("{EXITED_WITH_0}, but the job has to keep running"),
+        0 => "exited with code 0, but the job has to keep running".to_owned(),
         code => format!("exit code {code}"),
     };
     if exit.error.is_empty() { text } else { format!("{text}: {}", exit.error) }

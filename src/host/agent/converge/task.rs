@@ -112,6 +112,9 @@ pub(crate) struct Task {
     pub(super) done: bool,
     /// Why it has to be restarted although it runs, for example a failed health check.
     pub(super) kill: Option<String>,
+    /// That is its liveness check.
+    #[serde(default)]
+    pub(super) killed_by_check: bool,
     /// It was ordered to stop, so that its exit is no failure.
     #[serde(default)]
     pub(super) asked: bool,
@@ -170,6 +173,7 @@ impl Task {
             fresh: false,
             done: false,
             kill: None,
+            killed_by_check: false,
             asked: false,
             run: 0,
             recent: VecDeque::new(),
@@ -234,12 +238,13 @@ impl Task {
     pub(super) fn reset(&mut self) {
         self.done = false;
         self.kill = None;
+        self.killed_by_check = false;
         self.fresh = true;
         self.recent.clear();
         self.next_start = Timestamp(0);
         if self.seen != ObservedState::Running {
             self.state.phase = TaskPhase::Pending;
-            self.state.error.clear();
+            self.state.clear_error();
         }
     }
 
@@ -417,7 +422,7 @@ impl Task {
         self.state.started_at = Some(started_at);
         self.state.container_id = self.handle.clone();
         self.state.finished_at = None;
-        self.state.error.clear();
+        self.state.clear_error();
         if !self.has_check {
             self.health = Health::Healthy;
         }

@@ -58,6 +58,7 @@ impl AllocReconciler {
                     ready: false,
                     tasks: BTreeMap::new(),
                     message: String::new(),
+                    kind: None,
                 }));
             }
             !answered

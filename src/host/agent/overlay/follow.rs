@@ -21,6 +21,7 @@ use crate::model::agent::Config;
 use crate::model::cluster_network::topology::{NetworkHello, NodeTopology};
 use crate::model::cluster_network::{PROXY_ATTRIBUTE, Tunnel};
 use crate::model::node::NodeSpec;
+use crate::model::reason::legacy;
 use crate::net::{KeepAlive, MemberClient};
 use crate::network::dns::Dns;
 use crate::rpc;
@@ -175,7 +176,9 @@ impl NetworkFollower {
                     why = status.message(),
                     "cluster networks are not followed"
                 );
-                if status.code() == Code::PermissionDenied && status.message().contains("revoked") {
+                let is_revoked = status.metadata().contains_key(crate::rpc::REVOKED)
+                    || legacy::is_revocation(status.message());
+                if status.code() == Code::PermissionDenied && is_revoked {
                     // Fails if there is no file.
                     let _ = self.on_node(NodeNetwork::discard_keys).await;
                 }

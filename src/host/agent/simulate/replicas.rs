@@ -46,6 +46,7 @@ impl SimulatedReplica {
             ready: runs,
             tasks: self.tasks.iter().map(|name| (name.clone(), task.clone())).collect(),
             message: String::new(),
+            kind: None,
         }
     }
 }

@@ -81,6 +81,7 @@ pub(super) fn report(node: NodeName, allocs: &[AllocId], status: AllocStatus) ->
         ready: status == AllocStatus::Running,
         tasks: [(parsed("web"), TaskState::default())].into(),
         message: String::new(),
+        kind: None,
     };
     Command::ReportAllocs { node, agent_id: 1, reports: allocs.iter().map(report).collect() }
 }

@@ -155,6 +155,7 @@ impl MemoryCluster {
                 ready,
                 tasks: Default::default(),
                 message: String::new(),
+                kind: None,
             });
         }
         for (node, all) in by_node {

@@ -94,7 +94,7 @@ async fn propose(
 
 /// Whether applying the report would certainly change nothing.
 pub(super) fn is_recorded(state: &State, report: &AllocReport) -> bool {
-    let AllocReport { id, generation: _, status, health, ready, tasks, message } = report;
+    let AllocReport { id, generation: _, status, health, ready, tasks, message, kind: _ } = report;
     state.alloc(*id).is_some_and(|alloc| {
         (alloc.status, alloc.health, alloc.ready) == (*status, *health, *ready)
             && message.is_empty()

@@ -328,7 +328,11 @@ impl AgentReader {
     }
 
     fn propose(&self, mut proposal: ReportBatch) -> InFlight {
-        if self.inner.consensus.views().borrow().state.format() < crate::state::format::THIRD {
+        let format = self.inner.consensus.views().borrow().state.format();
+        if format < crate::state::format::FOURTH {
+            proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_3);
+        }
+        if format < crate::state::format::THIRD {
             proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_2);
         }
         let ReportBatch { reports, ack } = proposal;
@@ -378,6 +382,7 @@ mod tests {
             ready: false,
             tasks: BTreeMap::new(),
             message: message.to_owned(),
+            kind: None,
         }
     }
 

@@ -99,6 +99,7 @@ impl Cluster {
             ready: true,
             tasks: Default::default(),
             message: String::new(),
+            kind: None,
         });
         let reports = reports.collect();
         cluster.apply(Command::ReportAllocs { node, agent_id, reports });

@@ -80,8 +80,11 @@ impl ArtifactStore {
             let checkout = self.fetch_commit(source, commit).await.map_err(|error| {
                 let may_pass = matches!(
                     error,
-                    GitError::Connection(_) | GitError::Timeout(_) | GitError::Invalid(_)
-                ) || matches!(&error, GitError::Refused(why) if why.starts_with("HTTP 5"));
+                    GitError::Connection(_)
+                        | GitError::Timeout(_)
+                        | GitError::Invalid(_)
+                        | GitError::Status(500.., _)
+                );
                 let code = if may_pass { Code::Unavailable } else { Code::InvalidArgument };
                 Status::new(code, format!("commit {} of {source}: {error}", short_commit(commit)))
             })?;

@@ -137,8 +137,16 @@ impl Cluster {
         let (node, generation) = (alloc.node.clone(), alloc.grant.generation);
         let agent_id = self.state.node(&node).unwrap().agent_id;
         let (health, tasks, message) = (Health::Healthy, BTreeMap::new(), String::new());
-        let reports =
-            vec![AllocReport { id, generation, status, health, ready: true, tasks, message }];
+        let reports = vec![AllocReport {
+            id,
+            generation,
+            status,
+            health,
+            ready: true,
+            tasks,
+            message,
+            kind: None,
+        }];
         self.apply(Command::ReportAllocs { node, agent_id, reports });
         self.settle();
     }

@@ -1,12 +1,12 @@
 //! The span of a replica or of an attempt at a step, with one child for each phase.
 
 use super::{TraceSpan, Tracer};
-use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
+use crate::model::allocation::{AllocStatus, Allocation, Desired, ReportKind, StopReason};
 use crate::model::job::JobKind;
 use crate::model::reason::Reason;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
-use crate::model::trace::{PULLING, SpanContext};
+use crate::model::trace::SpanContext;
 use crate::state::State;
 use crate::state::traces::child_span;
 
@@ -20,7 +20,7 @@ pub(super) struct ImagePull {
 impl ImagePull {
     /// Takes the message of the allocation's next event.
     pub(super) fn observe(&mut self, at: Timestamp, message: &Reason) {
-        if matches!(message, Reason::Text(text) if text.ends_with(PULLING)) {
+        if message.report_kind() == Some(ReportKind::Pulling) {
             *self = Self { start: self.start.or(Some(at)), end: None };
         } else if self.start.is_some() {
             self.end = self.end.or(Some(at));

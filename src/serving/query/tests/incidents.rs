@@ -32,6 +32,7 @@ impl Cluster {
             ready: true,
             tasks,
             message: String::new(),
+            kind: None,
         };
         let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
         self.apply(Command::ReportAllocs {

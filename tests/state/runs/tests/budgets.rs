@@ -24,6 +24,7 @@ pub(super) fn spend(played: &mut Played, id: AllocId, status: AllocStatus, usage
         ready: false,
         tasks: [(played.attempt(id).name.parse().unwrap(), task)].into(),
         message: String::new(),
+        kind: None,
     }];
     let node = Node::example("n1").spec;
     let command = Command::ReportAllocs { node: node.name, agent_id: node.agent_id, reports };

@@ -27,6 +27,7 @@ fn ask(played: &mut Played, id: AllocId, number: u32, name: &str) {
         ready: false,
         tasks: [("it".parse().unwrap(), task)].into(),
         message: String::new(),
+        kind: None,
     };
     let node = Node::example("n1");
     let (node, agent_id) = (node.name.clone(), node.agent_id);

@@ -187,6 +187,7 @@ impl Log {
             ready: status == AllocStatus::Running,
             tasks: [(task.name.clone(), state)].into(),
             message: String::new(),
+            kind: None,
         })
     }
 

@@ -12,7 +12,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
-use crate::model::reason::legacy;
 use crate::view::query::{ZkRowsQuery, ZkTransactionsQuery};
 use crate::view::zk::{ZkImportRow, ZkStep};
 
@@ -86,7 +85,7 @@ impl<'c> ImportClient<'c> {
             .without_timeout();
         let taken = self.context.client.json(self.apply_timeout(call)).await;
         taken.map_err(|failure| match step {
-            _ if !legacy::is_tree_not_empty(&failure.message) => failure,
+            _ if failure.reason_code.as_deref() != Some("tree_not_empty") => failure,
             ZkStep::Merge { .. } => failure.hint(
                 "the same with --existing keep, or with --at PATH to import below another znode",
             ),

@@ -113,6 +113,7 @@ impl Cluster {
                     ready: false,
                     tasks: BTreeMap::new(),
                     message: String::new(),
+                    kind: None,
                 };
                 self.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
             }
@@ -378,6 +379,7 @@ fn only_a_repeated_report_counts_as_recorded() {
             ready: false,
             tasks: Default::default(),
             message: String::new(),
+            kind: None,
         };
         change(&mut report);
         crate::agents::reports::is_recorded(&cluster.state, &report)

@@ -118,6 +118,7 @@ impl Scenario {
             ready,
             tasks: [(name, task)].into(),
             message: String::new(),
+            kind: None,
         }];
         let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
         self.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports });
