@@ -127,6 +127,10 @@ fn a_forbidden_job_is_refused_and_audited_by_every_protocol() {
         let answer = rest.send("POST", &path, &[("content-type", yaml)], file.clone().into());
         check(answer.unwrap().text(), project, "POST /v1/jobs");
 
+        let adopt = json!({ "file": file, "tasks": [{ "task_id": "web.1", "host": "n1" }] });
+        let answer = rest.json("POST", &format!("/v1/jobs/web/adopt?project={project}"), &adopt);
+        check(answer.text(), project, "/adopt");
+
         let mut app = case.app.clone();
         app["id"] = json!("/web");
         let apps = crate::support::Http::new(marathon).with_token(Some(&secret));
@@ -147,5 +151,13 @@ fn a_forbidden_job_is_refused_and_audited_by_every_protocol() {
         check(status.to_string(), &format!("source:{project}/{project}"), "SYNC");
 
         assert_eq!(fixture.http.get(&format!("/v1/jobs/web?project={project}")).status, 404);
+
+        // A resize changes only resources, of a job that somebody else has submitted.
+        if project == "privilege" {
+            orch(cluster, &format!("run {} -p {project} --detach", cluster.job_file(&file))).ok();
+            let resize = json!({ "if_version": 1, "tasks": [{ "task": "web", "cpu_milli": 20 }] });
+            let path = format!("/v1/jobs/web/resources?project={project}");
+            check(rest.json("PUT", &path, &resize).text(), project, "/resources");
+        }
     }
 }
