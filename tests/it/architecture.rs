@@ -1,7 +1,7 @@
 //! The house rules that the compiler does not hold: which package may build on which, what must be
 //! absent where, how long a file may be. Each failure names the file, the line and the rule.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 
 const FILE_LINES_MAX: usize = 800;
 const MOD_LINES_MAX: usize = 150;
+const CIRCLE_MODULES_MAX: usize = 5;
 
 /// In these packages none of these words stands in code.
 const ABSENCES: &[(&[&str], &[&str], &str)] = &[
@@ -230,6 +231,54 @@ fn packages_that_must_not_know_each_other_do_not() {
     none(&faults);
     // A dependency by way of other packages is found.
     assert!(!names("backup").contains("jute") && builds_on("backup").contains("jute"));
+}
+
+#[test]
+fn few_modules_of_a_protocol_use_each_other() {
+    let mut uses: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
+    let mut faults = Vec::new();
+    for file in sources().iter().filter(|file| !file.is_test) {
+        if !matches!(folder_of(&file.package), Some("serving" | "protocols")) {
+            continue;
+        }
+        let module = file.relative.split('/').nth(1).unwrap().trim_end_matches(".rs");
+        let is_top = file.relative.matches('/').count() == 1
+            || file.relative.ends_with(&format!("/{module}/mod.rs"));
+        let prefixes: &[&str] = if is_top { &["crate::", "super::"] } else { &["crate::"] };
+        let paths = prefixes.iter().flat_map(|prefix| file.code.split(prefix).skip(1));
+        let used = uses.entry((file.package.clone(), module.to_owned())).or_default();
+        used.extend(paths.flat_map(first_segments));
+    }
+    let reaches = |(package, module): &(String, String)| {
+        let mut found = BTreeSet::new();
+        let mut left = vec![module.clone()];
+        while let Some(next) = left.pop() {
+            let used = uses.get(&(package.clone(), next)).into_iter().flatten();
+            left.extend(used.filter(|name| found.insert((*name).clone())).cloned());
+        }
+        found
+    };
+    let mut largest = 0;
+    for key @ (package, module) in uses.keys() {
+        let mut circle = reaches(key);
+        circle.retain(|other| reaches(&(package.clone(), other.clone())).contains(module));
+        largest = largest.max(circle.len());
+        if circle.len() > CIRCLE_MODULES_MAX && circle.first() == Some(module) {
+            faults.push(format!(
+                "{package}: {circle:?} use each other; move what they share below them"
+            ));
+        }
+    }
+    none(&faults);
+    assert!(largest > 1, "the paths are not read");
+}
+
+/// `a` of `a::b`; `a` and `c` of `{a::b, c}`.
+fn first_segments(path: &str) -> Vec<String> {
+    let list = path.strip_prefix('{').and_then(|rest| rest.split(';').next());
+    let parts: Vec<_> = list.map_or(vec![path], |list| list.split(',').collect());
+    let is_name = |c: &char| c.is_alphanumeric() || *c == '_';
+    parts.iter().map(|part| part.trim_start().chars().take_while(is_name).collect()).collect()
 }
 
 #[test]

@@ -30,7 +30,6 @@ use crate::env::staged_binaries::StagedBinaries;
 use crate::env::{Env, Offload, memory};
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
-use crate::nats::NatsEndpoint;
 use crate::net::Listener;
 use crate::observe::metrics::Metrics;
 use crate::server::access::secret_files::SecretFilesController;
@@ -238,7 +237,7 @@ impl Server {
             listeners.clone(),
         )?;
 
-        // The port for members.
+        // The services for members.
         let (proxies, proxy_reports) = server::ProxyService::service(
             consensus.clone(),
             signer,
@@ -276,10 +275,6 @@ impl Server {
         let range = part.server.network_range;
         let networks =
             server::networks::NetworkService::start(consensus.clone(), range, &supervisor);
-        let nats_endpoint = part
-            .nats_addr
-            .map(|addr| NatsEndpoint::start(&consensus, addr, &supervisor, &listeners));
-        let nats_addr = nats_endpoint.as_ref().map(|endpoint| endpoint.client_addr.clone());
         let routes = services
             .add_service(agents)
             .add_service(server::EndpointService::service(consensus.clone(), planners.clone()))
@@ -287,16 +282,11 @@ impl Server {
             .add_service(networks)
             .add_service(files.agent_service())
             .add_service(files.peer_service())
-            .add_service(SecretService::service(vault.clone(), security.is_some(), nats_addr))
             .add_service(proxies)
             .add_service(zookeeper);
-        let routes = admission.into_iter().fold(routes, Routes::add_service);
-        let routes =
-            nats_endpoint.iter().map(NatsEndpoint::service).fold(routes, Routes::add_service);
-        let grpc =
-            serve_members(rpc, routes, &consensus, security.as_ref(), audit.clone(), &listeners);
+        let mut routes = admission.into_iter().fold(routes, Routes::add_service);
 
-        // The ports for REST.
+        // The ports.
         let rates = control::ApiRateLimiter::new(part.rates);
         let offers = handle.offers().clone();
         let context = control::Context::from(control::ContextParts {
@@ -313,7 +303,7 @@ impl Server {
             audit: audit.clone(),
             security: security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new),
             ..control::ContextParts::new(
-                vault,
+                vault.clone(),
                 Arc::new(handle),
                 topics.clone(),
                 metrics,
@@ -325,11 +315,24 @@ impl Server {
         if let Some(store) = store {
             supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
         }
-        let rest = api::start(api, context.clone(), upgrades, ADDED_ROUTES);
-        let mut tasks = vec![grpc, tokio::spawn(rest)];
-        if let Some((listener, endpoint)) = nats.zip(nats_endpoint) {
-            tasks.push(tokio::spawn(endpoint.serve(listener, context.clone())));
+        let mut tasks =
+            vec![tokio::spawn(api::start(api, context.clone(), upgrades, ADDED_ROUTES))];
+        let mut nats_addr = None;
+        if let Some((listener, addr)) = nats.zip(part.nats_addr) {
+            let parts = crate::nats::start(listener, addr, context.clone(), &supervisor);
+            nats_addr = Some(parts.client_addr);
+            routes = routes.add_service(parts.service);
+            tasks.push(tokio::spawn(parts.serving));
         }
+        routes = routes.add_service(SecretService::service(vault, security.is_some(), nats_addr));
+        tasks.push(serve_members(
+            rpc,
+            routes,
+            &consensus,
+            security.as_ref(),
+            audit.clone(),
+            &listeners,
+        ));
         let serving = mesos_api::start(mesos.zip(part.mesos), context.clone(), supervisor.clone());
         tasks.push(tokio::spawn(serving));
         if let Some((listener, config)) = marathon.zip(part.marathon) {

@@ -13,9 +13,9 @@ use serde_json::{Map, Value};
 
 use super::catalog::{AppCatalog, job_permission};
 use super::draft::{DeploymentDraft, FinishedDraft};
-use super::listener::MarathonListener;
 use super::plans;
 use super::reply::{MarathonError, StartedDeployment};
+use super::shared::MarathonListener;
 use crate::control::admission::{AdmittedJob, MissingSecret};
 use crate::control::{Caller, Context, admission, blocking};
 use crate::http::extract::{body_within, pairs_of};

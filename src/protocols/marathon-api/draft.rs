@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry, instances_of, job_permission};
 use super::reply::MarathonError;
-use super::{plans, tasks};
+use super::{plans, scale_down};
 use crate::control::admission::{check_identity, check_jobs, check_rollback};
 use crate::limits::{MARATHON_EDITS_MAX, REPLICAS_MAX, SERVICE_PORTS};
 use crate::model::access::Verb;
@@ -435,7 +435,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             target.spec = Arc::new(JobSpec { kind: former.spec.kind, ..(*now.spec).clone() });
             target.declaration = Arc::new(self.next(&now.declaration, JobChange::Scaled));
         }
-        target.leave = tasks::surplus(&entry, &form(former), instances_of(former.spec.kind));
+        target.leave = scale_down::surplus(&entry, &form(former), instances_of(former.spec.kind));
         Some(target)
     }
 
@@ -601,7 +601,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let mut spec = spec;
         self.resolve_route_conflicts(&mut spec, &mut declaration.unmet);
         declaration.json = form.to_stored();
-        let leave = tasks::surplus(&entry, &form, instances_of(spec.kind));
+        let leave = scale_down::surplus(&entry, &form, instances_of(spec.kind));
         Ok(Some(TargetVersion {
             spec: Arc::new(spec),
             declaration: Arc::new(declaration),

@@ -30,6 +30,8 @@ mod queue;
 mod reply;
 mod route;
 mod render;
+mod scale_down;
+mod shared;
 mod status;
 mod tasks;
 mod tree;

@@ -16,6 +16,7 @@ use tower_http::catch_panic::CatchPanicLayer;
 
 use super::reply::MarathonError;
 use super::route;
+use super::shared::MarathonListener;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
 use crate::control::caller::https_required;
 use crate::control::{Caller, Context, Problem};
@@ -25,7 +26,7 @@ use crate::http::origin::Origins;
 use crate::http::{credentials, request_metrics};
 use crate::limits::MARATHON_ID_BYTES_MAX;
 use crate::model::marathon::{AnonymousRequest, Config};
-use crate::model::time::{Millis, Timestamp};
+use crate::model::time::Millis;
 use crate::net::Listener;
 use crate::state::Command;
 use crate::state::format::SECOND;
@@ -38,21 +39,6 @@ const RECORD_INTERVAL: Millis = Millis::from_secs(600);
 const MIN_RECORD_GAP: Millis = Millis(250);
 /// Delay after the address of this server could not be recorded.
 const ANNOUNCE_RETRY_DELAY: Millis = Millis::from_secs(1);
-
-/// State shared by all requests.
-#[derive(Debug)]
-pub(super) struct MarathonListener {
-    pub(super) context: Context,
-    pub(super) config: Config,
-    /// Its advertised address.
-    pub(super) address: String,
-    /// Changes are drafted one at a time, since a concurrent change invalidates a draft.
-    pub(super) draft_lock: tokio::sync::Mutex<()>,
-    /// Changes with a large body take this lock first.
-    pub(super) large_draft_lock: tokio::sync::Mutex<()>,
-    origins: Origins,
-    recorded_at: Mutex<Timestamp>,
-}
 
 /// Serves Marathon's API until `context.stop`.
 pub fn start(
@@ -158,15 +144,6 @@ async fn admit(
 }
 
 impl MarathonListener {
-    /// The leader's address for this API; this server's if the leader does not offer it, since any
-    /// server can respond.
-    pub(super) fn leader(&self) -> Option<String> {
-        let consensus = &self.context.consensus;
-        let leader = consensus.leadership().borrow().leader.clone()?;
-        let state = consensus.views().borrow().state.clone();
-        Some(state.marathon().address(&leader.name).unwrap_or(&self.address).to_owned())
-    }
-
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
         let tls =
             request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);

@@ -11,8 +11,8 @@ use orch_marathon::api::id;
 use serde_json::json;
 
 use super::call::MarathonCall;
-use super::listener::MarathonListener;
 use super::reply::{MarathonError, MarathonResult, json};
+use super::shared::MarathonListener;
 use super::{apps, deployments, events, groups, info, pods, queue, tasks};
 use crate::control::Caller;
 

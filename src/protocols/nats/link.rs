@@ -2,13 +2,12 @@
 //! the subscription of an inbox arrives before the request that names it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::limits::{NATS_LINK_BYTES_MAX, NATS_PENDING_BYTES_MAX};
-use crate::lock;
 use crate::rpc::v1::nats_update::Change;
 use crate::rpc::v1::{NatsBatch, NatsUpdate};
 
@@ -57,7 +56,8 @@ impl Link {
     /// Queues a change; drops a message whose project has too much queued. Returns whether its
     /// publisher should slow down.
     pub(crate) fn push(&self, change: Change) -> bool {
-        let (mut queue, bytes) = (lock(&self.queue), size(&change));
+        let bytes = size(&change);
+        let mut queue = self.queue.lock();
         if queue.bytes > NATS_LINK_BYTES_MAX {
             // The next stream begins with all subscriptions.
             self.closed.cancel();
@@ -84,7 +84,9 @@ impl Link {
 
     /// The updates of the next batch, if any are queued.
     pub(crate) fn take(&self) -> Vec<NatsUpdate> {
-        let (mut queue, mut updates, mut bytes) = (lock(&self.queue), Vec::new(), 0);
+        let mut queue = self.queue.lock();
+        let mut updates = Vec::new();
+        let mut bytes = 0;
         while bytes < BATCH_BYTES
             && let Some(change) = queue.changes.pop_front()
         {

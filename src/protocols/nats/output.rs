@@ -2,11 +2,12 @@
 //! behind is disconnected.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -16,7 +17,6 @@ use crate::limits::{
     NATS_PENDING_BYTES_MAX, NATS_PROJECT_PENDING_BYTES_MAX, NATS_REPLIES_MAX,
     NATS_REPLY_TIMEOUT_MS, NATS_WRITE_TIMEOUT_MS,
 };
-use crate::lock;
 use crate::model::name::ProjectName;
 
 /// The size of one write.
@@ -93,7 +93,7 @@ impl Output {
 
     fn push(&self, chunks: &[&Bytes]) -> bool {
         let bytes: usize = chunks.iter().map(|chunk| chunk.len() + size_of::<Bytes>()).sum();
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.is_closed {
             return false;
         }
@@ -115,14 +115,14 @@ impl Output {
 
     /// Whether publishers should slow down.
     pub(crate) fn is_congested(&self) -> bool {
-        lock(&self.queue).bytes > NATS_PENDING_BYTES_MAX / 2
+        self.queue.lock().bytes > NATS_PENDING_BYTES_MAX / 2
     }
 
     /// Waits until little is queued.
     pub(crate) async fn writable(&self) {
         loop {
             let drained = self.drained.notified();
-            if lock(&self.queue).bytes <= WRITABLE_BYTES {
+            if self.queue.lock().bytes <= WRITABLE_BYTES {
                 return;
             }
             drained.await;
@@ -131,14 +131,14 @@ impl Output {
 
     /// Accepts no more; what is queued is still written.
     pub(crate) fn close(&self) {
-        lock(&self.queue).is_closed = true;
+        self.queue.lock().is_closed = true;
         self.filled.notify_one();
     }
 
     /// Closes, and drops what is queued.
     pub(crate) fn discard(&self) {
         let closed = Queue { is_closed: true, ..Queue::default() };
-        let queue = std::mem::replace(&mut *lock(&self.queue), closed);
+        let queue = std::mem::replace(&mut *self.queue.lock(), closed);
         self.usage.pending_bytes.fetch_sub(queue.bytes, Ordering::Relaxed);
         self.filled.notify_one();
         self.drained.notify_waiters();
@@ -146,7 +146,7 @@ impl Output {
 
     /// The bytes for the next write; none after the last.
     pub(crate) fn take(&self) -> Option<Vec<u8>> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let (mut bytes, mut overhead) = (Vec::with_capacity(queue.bytes.min(WRITE_BYTES)), 0);
         while bytes.len() < WRITE_BYTES
             && let Some(mut chunk) = queue.chunks.pop_front()
@@ -194,7 +194,8 @@ impl Output {
 
     /// Lets the client publish to a reply subject in another project for a while.
     pub(crate) fn allow_reply(&self, subject: String) {
-        let (mut replies, now) = (lock(&self.replies), Instant::now());
+        let mut replies = self.replies.lock();
+        let now = Instant::now();
         while replies.len() >= NATS_REPLIES_MAX || replies.front().is_some_and(|one| one.1 <= now) {
             replies.pop_front();
         }
@@ -203,7 +204,9 @@ impl Output {
 
     pub(crate) fn may_reply(&self, subject: &str) -> bool {
         subject.starts_with('@')
-            && lock(&self.replies)
+            && self
+                .replies
+                .lock()
                 .iter()
                 .rev()
                 .any(|one| one.0 == subject && Instant::now() < one.1)

@@ -32,6 +32,7 @@ mod read;
 mod repository;
 mod settings;
 mod sync;
+mod worker;
 
 use std::sync::Arc;
 

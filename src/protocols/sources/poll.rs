@@ -2,8 +2,8 @@
 
 use tokio::time::Instant;
 
-use super::controller::{SourceWorker, TICK};
 use super::repository::Repository;
+use super::worker::{SourceWorker, TICK};
 use crate::env::retry::Backoff;
 use crate::planner::sources::observation;
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::controller::{SourceWorker, TICK};
 use super::files::{FileProblem, SourceFiles};
 use super::repository::{Repository, describe};
 use super::settings::{duration, invalid};
+use super::worker::{SourceWorker, TICK};
 use crate::control::admission::check_template;
 use crate::control::{Caller, Problem};
 use crate::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEWS_MAX};

@@ -10,8 +10,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::check::{self, SyncPlan};
-use super::controller::{SourceWorker, TICK};
 use super::repository::{CommitContents, Repository};
+use super::worker::{SourceWorker, TICK};
 use super::{find, one_line};
 use crate::control::admission::schema::check_change;
 use crate::control::admission::{AdmittedJob, scan};

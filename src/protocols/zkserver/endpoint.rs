@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::server::ResolvesServerCert;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
@@ -293,7 +294,7 @@ struct ConnPermit {
 impl ConnCounter {
     /// Counts a connection, or returns why it exceeds a limit.
     fn try_acquire(&self, from: IpAddr, max: usize) -> Result<ConnPermit, String> {
-        let mut counter = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counter = self.0.lock();
         let here = counter.1.get(&from).copied().unwrap_or(0);
         if counter.0 >= ZK_CONNECTIONS_MAX {
             return Err(format!("the server has its maximum of {ZK_CONNECTIONS_MAX} connections"));
@@ -309,7 +310,7 @@ impl ConnCounter {
 
 impl Drop for ConnPermit {
     fn drop(&mut self) {
-        let mut counter = self.counter.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counter = self.counter.0.lock();
         counter.0 = counter.0.saturating_sub(1);
         if let Some(here) = counter.1.get_mut(&self.from) {
             *here -= 1;
