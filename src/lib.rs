@@ -4,8 +4,40 @@
 //! Each module is a package of its own in a folder beside this file, so that a change only
 //! recompiles what it touches. `README.md` beside this file describes the architecture.
 
-// Limits used by all packages.
-pub use orch_model::limits;
+/// The limits of all packages.
+pub mod limits {
+    pub use orch_agent::limits::*;
+    pub use orch_api::limits::*;
+    pub use orch_audit::limits::*;
+    pub use orch_auth::limits::*;
+    pub use orch_cli::limits::*;
+    pub use orch_config::limits::*;
+    pub use orch_consensus::limits::*;
+    pub use orch_control::limits::*;
+    pub use orch_cron::limits::*;
+    pub use orch_env::limits::*;
+    pub use orch_git::limits::*;
+    pub use orch_http::limits::*;
+    pub use orch_jute::limits::*;
+    pub use orch_marathon::limits::*;
+    pub use orch_marathon_api::limits::*;
+    pub use orch_mesos::limits::*;
+    pub use orch_mesos_api::limits::*;
+    pub use orch_migrate::limits::*;
+    pub use orch_model::limits::*;
+    pub use orch_nats::limits::*;
+    pub use orch_network::limits::*;
+    pub use orch_node::limits::*;
+    pub use orch_planner::limits::*;
+    pub use orch_query::limits::*;
+    pub use orch_rpc::limits::*;
+    pub use orch_series::limits::*;
+    pub use orch_server::limits::*;
+    pub use orch_sources::limits::*;
+    pub use orch_view::limits::*;
+    pub use orch_zkserver::limits::*;
+    pub use orch_zookeeper::limits::*;
+}
 
 // What people read.
 pub use orch_console as console;

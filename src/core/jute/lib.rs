@@ -3,8 +3,7 @@
 //! Jute has no tags: a record is its fields one after another, big-endian. Start at `codec` for how
 //! a field is encoded, at `request`, `reply` and `txn` for the records.
 
-use orch_model::limits;
-
+pub mod limits;
 pub mod codec;
 pub mod data;
 pub mod digest;

@@ -7,9 +7,10 @@
 use crate as planner;
 #[cfg(test)]
 use orch_jobfile as jobfile;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_state as state;
 
+pub mod limits;
 pub mod autoscale;
 pub mod analysis;
 mod batch;

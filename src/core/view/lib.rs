@@ -4,8 +4,9 @@
 //! unknown fields; responses may gain new ones. Start at `job` and `allocation`.
 
 use orch_jobfile as jobfile;
-use orch_model::{self as model, limits};
+use orch_model as model;
 
+pub mod limits;
 pub mod access;
 pub mod access_log;
 pub mod adopt;

@@ -10,8 +10,9 @@
 
 use orch_jobfile as jobfile;
 use orch_marathon as marathon;
-use orch_model::{self as model, limits};
+use orch_model as model;
 
+pub mod limits;
 mod chronos;
 mod crontab;
 mod iso8601;

@@ -5,8 +5,9 @@
 //! object is computed from its contents. Never writes a repository to disk. Start at [`Remote`].
 
 use orch_env as env;
-use orch_model::{self as model, limits};
+use orch_model as model;
 
+pub mod limits;
 pub mod memory;
 pub mod pack;
 pub mod protocol;

@@ -14,9 +14,10 @@
 #[cfg(test)]
 use crate as marathon;
 use orch_jobfile as jobfile;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_view as view;
 
+pub mod limits;
 pub mod api;
 mod app;
 mod marathon_lb;

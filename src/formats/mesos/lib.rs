@@ -5,9 +5,10 @@
 
 use orch_jobfile as jobfile;
 use orch_marathon as marathon;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_view as view;
 
+pub mod limits;
 pub mod call;
 pub mod event;
 pub mod status;

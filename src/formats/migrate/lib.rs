@@ -5,7 +5,7 @@
 
 use orch_env::{self as env, net};
 use orch_jute as jute;
-use orch_model::limits;
 
+pub mod limits;
 pub mod marathon;
 pub mod zookeeper;

@@ -6,8 +6,9 @@ use crate as zookeeper;
 use orch_auth as auth;
 use orch_env::net;
 use orch_jute as jute;
-use orch_model::{self as model, limits};
+use orch_model as model;
 
+pub mod limits;
 pub mod client;
 pub mod config;
 pub mod data_dir;

@@ -11,10 +11,11 @@ use crate as agent;
 use orch_env::{self as env, archive, clock, net};
 #[cfg(test)]
 use orch_jobfile as jobfile;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_network as network;
 use orch_rpc as rpc;
 
+pub mod limits;
 mod assignment_cache;
 mod cgroup;
 mod cleanup;

@@ -6,9 +6,10 @@
 
 use orch_auth as auth;
 use orch_env::{self as env, clock, disk, net};
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_rpc as rpc;
 
+pub mod limits;
 pub mod access_log;
 pub mod dns;
 mod follow;

@@ -17,7 +17,6 @@ use crate::error::{ServerError, setup};
 use crate::figures::{FigureRow, distribution, figure};
 use crate::model::cluster_network::topology::{NetworkContents, NetworkHello, NodeTopology};
 use crate::model::cluster_network::{SUPPORT_ATTRIBUTE, Tunnel};
-use crate::model::limits::TOPOLOGY_BYTES_MAX;
 use crate::model::name::NodeName;
 use crate::model::node::NodeSpec;
 use crate::model::time::Millis;
@@ -30,6 +29,7 @@ use crate::state::format::THIRD;
 use crate::state::{Command, Request, State};
 use crate::tables::{FIGURES, Outcome, failed, figure_row, object};
 use crate::{jobfile, millis, server};
+use orch_agent::limits::TOPOLOGY_BYTES_MAX;
 
 const NODES: usize = 5000;
 /// Nodes of each of the small networks.

@@ -11,13 +11,13 @@ use tonic::transport::Endpoint;
 
 use super::error::{ServerError, setup};
 use crate::model::allocation::{AllocReport, AllocStatus, Assignment, Health};
-use crate::model::limits::{AGENT_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{self, from_agent, to_agent};
 use crate::rpc::{pack, unpack};
+use orch_rpc::limits::{AGENT_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 

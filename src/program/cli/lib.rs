@@ -14,10 +14,11 @@ use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_manual as manual;
 use orch_marathon as marathon;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_view as view;
 use orch_zookeeper as zookeeper;
 
+pub mod limits;
 mod access;
 mod backends;
 mod bench;

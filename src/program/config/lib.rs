@@ -5,9 +5,10 @@
 
 use orch_auth as auth;
 use orch_env::{clock, net};
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_zookeeper as zookeeper;
 
+pub mod limits;
 mod acme_flags;
 mod bench_flags;
 mod bench_schedule_flags;

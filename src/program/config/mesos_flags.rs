@@ -6,8 +6,8 @@ use clap::Args;
 
 use super::SettingsError;
 use super::marathon_flags::check_port;
+use crate::limits::MESOS_ZK_PATH_BYTES_MAX;
 use crate::model::access::Role;
-use crate::model::limits::MESOS_ZK_PATH_BYTES_MAX;
 use crate::model::mesos::MesosConfig;
 
 /// Mesos' API: of `orch server` and `orch dev`.

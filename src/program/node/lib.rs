@@ -12,7 +12,7 @@ use orch_control as control;
 use orch_env::{self as env, clock, net, observe};
 use orch_marathon_api as marathon_api;
 use orch_mesos_api as mesos_api;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_nats as nats;
 use orch_network as network;
 use orch_series as series;
@@ -22,6 +22,7 @@ use orch_view as view;
 use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
+pub mod limits;
 mod audit;
 mod audit_export;
 mod error;

@@ -25,7 +25,6 @@ use orch_jute as jute;
 use orch_manual as manual;
 use orch_migrate as migrate;
 use orch_model as model;
-use orch_model::limits;
 use orch_planner as planner;
 use orch_query as query;
 use orch_rpc as rpc;
@@ -36,6 +35,7 @@ use orch_view as view;
 use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
+pub mod limits;
 mod access;
 mod adopt;
 mod advice;

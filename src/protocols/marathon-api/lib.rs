@@ -9,12 +9,12 @@ use orch_control as control;
 use orch_env::net;
 use orch_http as http;
 use orch_model as model;
-use orch_model::limits;
 use orch_planner as planner;
 use orch_query as query;
 use orch_state as state;
 use orch_view as view;
 
+pub mod limits;
 mod apps;
 mod call;
 mod catalog;

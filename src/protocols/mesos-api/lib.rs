@@ -12,11 +12,11 @@ use orch_http as http;
 #[cfg(test)]
 use orch_jobfile as jobfile;
 use orch_model as model;
-use orch_model::limits;
 use orch_planner as planner;
 use orch_query as query;
 use orch_state as state;
 
+pub mod limits;
 mod catalog;
 mod discovery;
 mod listener;

@@ -7,11 +7,12 @@ use orch_auth as auth;
 use orch_consensus as consensus;
 use orch_control as control;
 use orch_env::net;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_rpc as rpc;
 use orch_server as server;
 use orch_state as state;
 
+pub mod limits;
 mod access;
 mod client;
 mod connection;

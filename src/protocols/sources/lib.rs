@@ -12,13 +12,13 @@ use orch_env as env;
 use orch_http as http;
 use orch_jobfile as jobfile;
 use orch_model as model;
-use orch_model::limits;
 use orch_planner as planner;
 use orch_query as query;
 use orch_server as server;
 use orch_state as state;
 use orch_view as view;
 
+pub mod limits;
 mod change;
 mod check;
 mod controller;

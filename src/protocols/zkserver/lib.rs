@@ -8,11 +8,12 @@ use orch_consensus as consensus;
 use orch_env::{self as env, clock, net, observe};
 use orch_jute as jute;
 use orch_migrate as migrate;
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_rpc as rpc;
 use orch_state as state;
 use orch_zookeeper as zookeeper;
 
+pub mod limits;
 mod connection;
 pub mod endpoint;
 mod expiry;

@@ -6,9 +6,9 @@
 //! reader that `orch audit verify` and the fuzz target share.
 
 use orch_env::{clock, disk, fault, observe};
-use orch_model::limits;
 use orch_view as view;
 
+pub mod limits;
 mod chain;
 mod files;
 mod log;

@@ -5,9 +5,10 @@
 //! Knows nothing of the replicated state.
 
 use orch_env::{clock, disk, fault, net};
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_rpc as rpc;
 
+pub mod limits;
 pub mod acme;
 pub mod agent;
 pub mod authority;

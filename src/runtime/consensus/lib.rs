@@ -5,10 +5,11 @@
 
 use crate as consensus;
 use orch_env::{self as env, clock, fault, net, observe};
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_rpc as rpc;
 use orch_state as state;
 
+pub mod limits;
 mod backlog;
 mod channels;
 mod clock_watch;

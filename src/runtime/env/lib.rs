@@ -1,6 +1,7 @@
 //! The environment of a process: the machine's clock, network and threads in production, simulated
 //! ones in simulation.
 
+pub mod limits;
 pub mod archive;
 pub mod suspend;
 pub mod clock;
@@ -17,7 +18,7 @@ pub mod staged_binaries;
 pub mod retry;
 pub mod work;
 
-use orch_model::{self as model, limits};
+use orch_model as model;
 
 use std::error::Error;
 use std::sync::Arc;

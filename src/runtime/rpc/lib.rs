@@ -12,6 +12,7 @@ pub mod v1 {
     tonic::include_proto!("orch.v1");
 }
 
+pub mod limits;
 mod logs;
 
 use crate::model::name::NameError;

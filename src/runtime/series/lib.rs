@@ -8,8 +8,8 @@
 //! values of many hosts can be added without interpolation.
 
 use orch_env::{disk, work};
-use orch_model::limits;
 
+pub mod limits;
 pub mod analysis;
 mod batch;
 mod block;

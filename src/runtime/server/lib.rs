@@ -7,13 +7,14 @@
 use orch_auth as auth;
 use orch_consensus as consensus;
 use orch_env::{self as env, clock, net, observe};
-use orch_model::{self as model, limits};
+use orch_model as model;
 use orch_planner as planner;
 use orch_rpc as rpc;
 use orch_series as series;
 use orch_state as state;
 use orch_view as view;
 
+pub mod limits;
 pub mod access;
 mod agents;
 mod anomalies;

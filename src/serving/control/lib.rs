@@ -13,13 +13,13 @@ use orch_env::observe;
 #[cfg(test)]
 use orch_jobfile as jobfile;
 use orch_model as model;
-use orch_model::limits;
 use orch_rpc as rpc;
 use orch_series as series;
 use orch_server as server;
 use orch_state as state;
 use orch_view as view;
 
+pub mod limits;
 pub mod admission;
 pub mod agents;
 pub mod audit;

@@ -9,10 +9,10 @@ use orch_auth as auth;
 use orch_control as control;
 use orch_env::net;
 use orch_model as model;
-use orch_model::limits;
 use orch_server as server;
 use orch_view as view;
 
+pub mod limits;
 pub mod audit;
 pub mod credentials;
 pub mod extract;

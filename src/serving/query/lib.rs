@@ -6,7 +6,6 @@ use orch_control as control;
 use orch_env as env;
 use orch_jobfile as jobfile;
 use orch_model as model;
-use orch_model::limits;
 use orch_planner as planner;
 use orch_rpc as rpc;
 use orch_series as series;
@@ -14,6 +13,7 @@ use orch_server as server;
 use orch_state as state;
 use orch_view as view;
 
+pub mod limits;
 pub mod advice;
 pub mod allocation;
 pub mod apps;

@@ -1,24 +1,25 @@
-//! The tables of `limits.md`, made from the source of `model/limits`, and that no limit is missing.
+//! The tables of `limits.md`, made from the source of the limits, and that no limit is missing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use orch::limits;
 
-const SOURCE: &str = concat!(
-    include_str!("../../../src/core/model/limits/jobs.rs"),
-    include_str!("../../../src/core/model/limits/servers.rs"),
-    include_str!("../../../src/core/model/limits/agents.rs"),
-    include_str!("../../../src/core/model/limits/git.rs"),
-    include_str!("../../../src/core/model/limits/nats.rs"),
-    include_str!("../../../src/core/model/limits/alerts.rs"),
-    include_str!("../../../src/core/model/limits/jetstream.rs"),
-    include_str!("../../../src/core/model/limits/sources.rs"),
-    include_str!("../../../src/core/model/limits/topics.rs"),
-    include_str!("../../../src/core/model/limits/mesos.rs"),
-    include_str!("../../../src/core/model/limits/migration.rs"),
-);
+/// `model/limits`, and then the `limits.rs` of each package.
+static SOURCE: LazyLock<String> = LazyLock::new(|| {
+    let list = |directory: PathBuf| {
+        let entries = std::fs::read_dir(directory).into_iter().flatten();
+        entries.map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>()
+    };
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut files = Vec::from_iter(list(root.join("core/model/limits")));
+    files.sort_by_key(|file| !file.ends_with("jobs.rs"));
+    let packages = list(root).into_iter().flat_map(list);
+    files.extend(packages.map(|package| package.join("limits.rs")).filter(|file| file.exists()));
+    files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect()
+});
 /// Ends the doc comment of a limit that users don't meet.
 const INTERNAL: &str = "Internal.";
 
@@ -93,7 +94,7 @@ fn evaluate(text: &str, all: &BTreeMap<&str, &str>) -> u64 {
     match inside.or(all.get(text).copied()) {
         Some(inner) => evaluate(inner, all),
         None => text.replace('_', "").parse().unwrap_or_else(|_| {
-            panic!("{text:?} in model/limits is not a whole number; name the unit in the constant")
+            panic!("{text:?} in a limit is not a whole number; name the unit in the constant")
         }),
     }
 }
@@ -125,15 +126,16 @@ fn values<'c>(limits: &'c [Constant<'_>]) -> BTreeMap<&'c str, &'c str> {
     limits.iter().map(|limit| (limit.name, limit.value.as_str())).collect()
 }
 
-/// A table for each section of `model/limits`, of all its limits that are not internal.
+/// A table for each section, of all its limits that are not internal.
 pub(super) fn tables() -> String {
-    tables_of(SOURCE)
+    tables_of(&SOURCE)
 }
 
 fn tables_of(source: &str) -> String {
     let limits = constants(source);
     let all = values(&limits);
-    let shown: Vec<_> = limits.iter().filter(|limit| !limit.is_internal()).collect();
+    let mut shown: Vec<_> = limits.iter().filter(|limit| !limit.is_internal()).collect();
+    shown.sort_by_key(|limit| limits.iter().position(|first| first.section == limit.section));
     let mut text = String::new();
     for section in shown.chunk_by(|one, next| one.section == next.section) {
         let (first, rest) = section[0].section.split_at(1);
@@ -177,11 +179,9 @@ fn grouped(number: u64) -> String {
 
 #[test]
 fn every_limit_is_in_the_manual_or_marked_as_internal() {
-    let limits = constants(SOURCE);
-    let files =
-        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/core/model/limits"));
-    let texts = files.unwrap().map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
-    assert_eq!(limits.len(), texts.map(|text| text.matches("\npub const ").count()).sum::<usize>());
+    let limits = constants(&SOURCE);
+    assert_eq!(limits.len(), SOURCE.matches("\npub const ").count());
+    assert_eq!(limits.len(), values(&limits).len(), "two limits have the same name");
     let all = values(&limits);
     let page = super::pages().into_iter().find(|page| page.path.ends_with("limits.md")).unwrap();
     // The page is being written by `tables` then.
@@ -205,7 +205,8 @@ fn a_maximum_outside_the_limits_is_marked_as_internal() {
     let (mut left, mut faults, mut marked) = (vec![root.clone()], Vec::new(), 0);
     while let Some(path) = left.pop() {
         let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
-        let is_skipped = ["tests", "tests.rs", "node_modules", "bench", "model/limits"];
+        let is_skipped =
+            ["tests", "tests.rs", "node_modules", "bench", "model/limits", "limits.rs"];
         if is_skipped.iter().any(|end| path.ends_with(end)) {
             continue;
         }
@@ -219,7 +220,7 @@ fn a_maximum_outside_the_limits_is_marked_as_internal() {
                 marked += usize::from(constant.is_internal());
                 if is_maximum && !constant.is_internal() {
                     faults.push(format!(
-                        "src/{file}: {name}: move it to model/limits if users can meet it, or end \
+                        "src/{file}: {name}: move it to limits.rs if users can meet it, or end \
                          its doc comment with \"{INTERNAL}\""
                     ));
                 }
@@ -232,7 +233,7 @@ fn a_maximum_outside_the_limits_is_marked_as_internal() {
 
 #[test]
 fn limits_are_read_from_the_source_as_the_compiler_reads_them() {
-    let constants = constants(SOURCE);
+    let constants = constants(&SOURCE);
     let all = values(&constants);
     for (name, value) in [
         ("API_BODY_BYTES_MAX", limits::API_BODY_BYTES_MAX as u64),

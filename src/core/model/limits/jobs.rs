@@ -1,7 +1,5 @@
 //! Limits of job files, workflows, projects and access.
 
-use super::API_BODY_BYTES_MAX;
-
 // --- names and job files ---
 
 /// Characters in the name of a project, job, task, node, server or port.
@@ -31,10 +29,6 @@ pub const JOB_FILE_PROBLEMS_MAX: usize = 100;
 pub const FETCH_ITEMS_MAX: usize = 64;
 /// Bytes of a URL under `fetch`.
 pub const FETCH_URL_BYTES_MAX: usize = 8192;
-/// Bytes of one fetched file, and of all that is fetched and extracted for one task.
-pub const FETCH_BYTES_MAX: u64 = 10 << 30;
-/// Files and directories that are extracted for one task.
-pub const FETCH_FILES_MAX: u64 = 500_000;
 /// Tasks of one job.
 pub const TASKS_MAX: usize = 32;
 /// Replicas of one job.
@@ -123,18 +117,10 @@ pub const RUN_VALUES_MAX: usize = 100;
 pub const RUN_VALUES_BYTES_MAX: usize = 64 << 10;
 /// Bytes of a question of a running step, and of its answer.
 pub const QUESTION_BYTES_MAX: usize = 4096;
-/// Idle warm containers on a node; the one that was idle longest is removed.
-pub const WARM_CONTAINERS_MAX: usize = 16;
-/// How long a warm container stays idle, in milliseconds.
-pub const WARM_IDLE_MS: u64 = 5 * 60 * 1000;
-/// Steps that one warm container runs.
-pub const WARM_STEPS_MAX: u32 = 1000;
 /// The default of `cleanup_timeout`, in milliseconds.
 pub const CLEANUP_MS_DEFAULT: u64 = 5 * 60 * 1000;
 /// Names in a budget, or in `$ORCH_USAGE` of one attempt. Sums keep twice as many.
 pub const USAGE_NAMES_MAX: usize = 16;
-/// Bytes of `$ORCH_USAGE`.
-pub const USAGE_FILE_BYTES_MAX: usize = 8 << 20;
 /// Thresholds in `warn` of a budget.
 pub const BUDGET_WARNINGS_MAX: usize = 5;
 /// Interval at which the resources of running steps are added to their cost, in milliseconds.
@@ -145,12 +131,8 @@ pub const ESTIMATE_ATTEMPTS: usize = 5;
 pub const COST_DAYS_KEPT: u64 = 92;
 /// Daily costs of steps that are kept for a project.
 pub const COST_ROWS_KEPT: usize = 50_000;
-/// Runs in a report of costs.
-pub const COST_RUNS_SHOWN: usize = 1000;
 /// Triggers of one workflow.
 pub const TRIGGERS_MAX: usize = 32;
-/// Bytes of the body of a call to a workflow's webhook.
-pub const WEBHOOK_BODY_BYTES_MAX: usize = API_BODY_BYTES_MAX;
 /// The shortest period of a trigger's `every`, in milliseconds.
 pub const PERIOD_MS_MIN: u64 = 1000;
 /// The longest `splay` of a trigger, in milliseconds.
@@ -179,8 +161,6 @@ pub const RUNS_ACTIVE_MAX: usize = 100_000;
 pub const TOPIC_RUNS_ACTIVE_MAX: usize = 100;
 /// Ended runs that are kept of each workflow.
 pub const RUNS_KEPT_PER_JOB: usize = 100;
-/// Files that a cached step gets from one other step or cell; with more, it always runs.
-pub const CACHE_FILES_MAX: usize = 500_000;
 /// Cells of a cached step that are looked up in one command. Internal.
 pub const CACHE_LOOKUP_CELLS_MAX: usize = 100;
 /// Entries that are kept of the ledger of a run.
@@ -195,14 +175,8 @@ pub const RUN_DEPTH_MAX: u8 = 16;
 pub const STEP_ALLOCATIONS_KEPT: usize = 1000;
 /// Attempts at one step that may be lost with their nodes.
 pub const LOST_ATTEMPTS_MAX: u32 = 50;
-/// Bytes of the files that one step keeps.
-pub const KEPT_FILE_BYTES_MAX: u64 = 16 << 30;
-/// Bytes in one message with a part of such files. Internal.
-pub const FILE_CHUNK_BYTES: usize = 256 << 10;
 /// Timers in one command. Internal.
 pub const TIMERS_PER_COMMAND_MAX: usize = 1000;
-/// Runs that one schedule starts at once for times that were missed.
-pub const MISSED_RUNS_MAX: usize = 100;
 /// Runs of one backfill.
 pub const BACKFILL_RUNS_MAX: usize = 10_000;
 /// Runs of a backfill that may run at the same time.
@@ -232,15 +206,8 @@ pub const GPU_MODEL_BYTES_MAX: usize = 128;
 pub const JOB_FILE_PATTERNS_MAX: usize = 256;
 /// Constraints with a regular expression in a project's `nodes`, or of a job that adopts containers.
 pub const APPLIED_PATTERNS_MAX: usize = 4;
-/// Attributes of one node.
-pub const NODE_ATTRIBUTES_MAX: usize = 256;
 /// GPUs of one node.
 pub const NODE_GPUS_MAX: u32 = 64;
-
-// --- settings ---
-
-/// Bytes of a settings file.
-pub const CONFIG_FILE_BYTES_MAX: usize = 256 << 10;
 
 // --- versions, events and retries ---
 
@@ -276,10 +243,6 @@ pub const EVENTS_KEPT: usize = 20_000;
 pub const ALLOCATION_NOTES_KEPT: usize = 12;
 /// Replies kept for requests with an `Idempotency-Key`.
 pub const IDEMPOTENCY_KEPT: usize = 10_000;
-/// How long the reply to an `Idempotency-Key` is kept, in milliseconds.
-pub const IDEMPOTENCY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
-/// Characters of an `Idempotency-Key`.
-pub const IDEMPOTENCY_KEY_CHARS_MAX: usize = 128;
 
 // --- variables ---
 
@@ -293,18 +256,12 @@ pub const VARIABLE_DEPTH_MAX: usize = 32;
 pub const VARIABLE_REVISIONS_KEPT: usize = 10;
 /// Deleted variables whose revisions are kept.
 pub const DELETED_VARIABLES_KEPT: usize = 1000;
-/// Values of a JSON Schema, with what its references stand for.
-pub const SCHEMA_VALUES_MAX: usize = 100_000;
-/// Nesting levels of a JSON Schema, with what its references stand for.
-pub const SCHEMA_DEPTH_MAX: usize = 128;
 /// Bytes that the templates of one job make together.
 pub const RENDERED_BYTES_MAX: usize = 1 << 20;
 /// Writes of variables that wait in a queue because others changed variables while they were checked.
 pub const LAYER_RESERVATIONS_MAX: usize = 1024;
 /// How long a write in that queue can make later ones wait, in milliseconds.
 pub const LAYER_RESERVATION_MS: u64 = 10_000;
-/// How long a write of a variable is checked again while others change variables, in milliseconds.
-pub const VARIABLE_RETRY_MS: u64 = 20_000;
 
 // --- projects and policies ---
 
@@ -318,8 +275,6 @@ pub const PROJECT_NAMES_MAX: usize = 50_000;
 pub const NAME_SHARES_MAX: usize = 512;
 /// The weight of a project.
 pub const PROJECT_WEIGHT_MAX: u32 = 10_000;
-/// Milliseconds without a placement after which a waiting job gets ahead of others.
-pub const OVERDUE_MS: u64 = 10 * 60 * 1000;
 /// Policies of one project, and those of all.
 pub const POLICIES_MAX: usize = 32;
 /// Rules of a policy, and items of each list in a rule.
@@ -328,8 +283,6 @@ pub const POLICY_ITEMS_MAX: usize = 256;
 pub const SCAN_MS_MAX: u64 = 20_000;
 /// Images that wait for a scanner.
 pub const SCANS_MAX: usize = 1024;
-/// Bytes of a scanner's answer.
-pub const SCAN_ANSWER_BYTES_MAX: usize = 64 << 10;
 /// Milliseconds for which a scanner's verdict counts.
 pub const VERDICT_MS: u64 = 5 * 60 * 1000;
 
@@ -339,18 +292,6 @@ pub const VERDICT_MS: u64 = 5 * 60 * 1000;
 pub const API_TOKENS_MAX: usize = 10_000;
 /// Join tokens of a cluster.
 pub const JOIN_TOKENS_MAX: usize = 1000;
-/// How long an API token can be valid that has an end, in milliseconds.
-pub const API_TOKEN_MS_MAX: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
-/// How long a join token is valid by default, in milliseconds.
-pub const JOIN_TOKEN_MS: u64 = 24 * 60 * 60 * 1000;
-/// How long a join token can be valid, in milliseconds.
-pub const JOIN_TOKEN_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
-/// How long a certificate authority is trusted beside its successor by default, in milliseconds.
-pub const AUTHORITY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
-/// How long a certificate authority is trusted beside its successor at least, in milliseconds.
-pub const AUTHORITY_KEPT_MS_MIN: u64 = 60 * 1000;
-/// How long a certificate authority can be trusted beside its successor, in milliseconds.
-pub const AUTHORITY_KEPT_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
 /// How long an expired join token is kept, so that a host that uses it is told why it is refused, in
 /// milliseconds. Internal.
 pub const JOIN_TOKEN_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
@@ -368,59 +309,23 @@ pub const PROJECT_SECRETS_MAX: usize = 5000;
 pub const TASK_SECRETS_MAX: usize = 100;
 /// Custom roles of a cluster.
 pub const ROLES_MAX: usize = 1000;
-/// Rules of a custom role.
-pub const ROLE_RULES_MAX: usize = 100;
 /// Bindings of roles in a cluster.
 pub const BINDINGS_MAX: usize = 20_000;
 /// Issuers of a cluster.
 pub const ISSUERS_MAX: usize = 32;
 /// Logins of a user; a further one ends the oldest.
 pub const USER_LOGINS_MAX: usize = 16;
-/// Groups that a login keeps. Of more, it keeps those that are bound.
-pub const USER_GROUPS_MAX: usize = 500;
 /// Bytes of the name of a user or group, of a pattern, and of a setting of an issuer.
 pub const CLAIM_BYTES_MAX: usize = 512;
-/// Bytes of a JWT.
-pub const JWT_BYTES_MAX: usize = 64 << 10;
-/// Bytes of an answer of an issuer, and of its certificates.
-pub const ISSUER_ANSWER_BYTES_MAX: usize = 256 << 10;
-/// Bytes of an issuer's answer with an ID token or with UserInfo.
-pub const ISSUER_CLAIMS_BYTES_MAX: usize = 1 << 20;
-/// Redirects that a request to an issuer follows.
-pub const ISSUER_REDIRECTS_MAX: usize = 5;
-/// Requests for logins that a server has in flight to one issuer.
-pub const ISSUER_REQUESTS_MAX: usize = 32;
-/// Logins with `--device` that one address begins in a minute.
-pub const DEVICE_LOGINS_MAX: u32 = 30;
-/// Requests in a minute with which one address polls for logins with `--device`.
-pub const DEVICE_POLLS_MAX: u32 = 600;
-/// Seconds that a login with `--device` waits for its confirmation.
-pub const DEVICE_WAIT_SECS_MAX: u64 = 1800;
-/// Milliseconds that a login may last.
-pub const LOGIN_MS_MAX: u64 = 30 * 24 * 3_600_000;
 /// Milliseconds that the token of a job's identity is valid.
 pub const JOB_TOKEN_MS: u64 = 15 * 60_000;
-/// How long a certificate authority is valid, in milliseconds.
-pub const AUTHORITY_MS: u64 = 20 * 365 * 24 * 60 * 60 * 1000;
 /// How long the certificate of a member is valid, in milliseconds: as long can an agent be cut off
 /// without a new join token.
 pub const CERTIFICATE_MS: u64 = 30 * 24 * 60 * 60 * 1000;
-/// Interval at which members renew their certificates, in milliseconds. Internal.
-pub const CERTIFICATE_RENEW_MS: u64 = 60 * 60 * 1000;
-/// Minimum characters of a shared secret, and of the token in `--admin-token-file`.
-pub const SHARED_SECRET_CHARS_MIN: usize = 16;
-/// Bytes of a file with shared secrets.
-pub const SHARED_SECRET_FILE_BYTES_MAX: usize = 4096;
 /// Admissions by a shared secret, above which the oldest without a node expire early. Internal.
 pub const SECRET_ADMISSIONS_KEPT: usize = 50_000;
 /// Earlier tokens of `--admin-token-file` that can't become valid again.
 pub const DECLARED_TOKENS_KEPT: usize = 1000;
-/// Bytes of a member's public key. Internal.
-pub const PUBLIC_KEY_BYTES_MAX: usize = 1024;
-/// TLS handshakes that one server answers at the same time.
-pub const HANDSHAKES_MAX: usize = 256;
-/// How long a TLS handshake may take, in milliseconds.
-pub const HANDSHAKE_TIMEOUT_MS: u64 = 10 * 1000;
 /// Certificate authorities that are trusted at the same time.
 pub const AUTHORITIES_MAX: usize = 8;
 /// How far a server's clock may differ from cluster time without a warning, in milliseconds.
@@ -428,31 +333,12 @@ pub const CLOCK_DIFFERENCE_MS: u64 = 60_000;
 
 // --- allocations and nodes ---
 
-/// Ended allocations kept of each replica.
-pub const ENDED_ALLOCATIONS_KEPT_PER_REPLICA: usize = 3;
 /// How long the ended allocations of a removed replica are kept, in milliseconds.
 pub const ENDED_ALLOCATION_KEPT_MS: u64 = 60 * 60 * 1000;
-/// Ended allocations that are kept longer for a job that no longer runs, since they show why.
-pub const ENDED_ALLOCATIONS_KEPT_PER_JOB: usize = 20;
-/// How long ended batch jobs, and lost nodes for which no replica waits, are kept, in milliseconds:
-/// what happened on Friday can be seen on Monday.
-pub const GONE_KEPT_MS: u64 = 4 * 24 * 60 * 60 * 1000;
 /// Bytes of last output kept with a failed task.
 pub const OUTPUT_TAIL_BYTES_MAX: usize = 2048;
 /// Bytes of one message about an allocation.
 pub const MESSAGE_BYTES_MAX: usize = 2048;
-/// Allocations that one command stops or expires. Internal.
-pub const STOPS_PER_COMMAND_MAX: usize = 2048;
-/// Placements in one command. Internal.
-pub const PLACEMENTS_PER_COMMAND_MAX: usize = 2048;
-/// Replicas for which one planner pass preempts others. Internal.
-pub const PREEMPTIONS_PER_PASS_MAX: usize = 4096;
-/// Combinations of victims that are tried on one node before the first good one is taken. Internal.
-pub const PREEMPTION_STEPS_MAX: usize = 20_000;
-/// Replicas that one `orch rebalance` moves.
-pub const REBALANCE_MOVES_MAX: u32 = 100;
-/// Replicas that each automatic rebalancing moves.
-pub const REBALANCE_MOVES_EACH_TIME: u32 = 3;
 /// Losses of a node that are recorded. Internal.
 pub const NODE_LOSSES_KEPT: usize = 16;
 /// Recent losses that put a returning node on probation.

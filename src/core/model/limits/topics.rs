@@ -34,13 +34,7 @@ pub const TOPIC_DURATION_MS_MAX: u64 = 3650 * 24 * 3600 * 1000;
 pub const TOPIC_PULL_MAX: u32 = 1000;
 /// Bytes that one pull returns.
 pub const TOPIC_PULL_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of one project's messages that wait for the log on a server; publishers wait beyond that.
-pub const TOPIC_QUEUE_BYTES_MAX: usize = 4 << 20;
 /// Operations in one command. Internal.
 pub const TOPIC_BATCH_MAX: usize = 1024;
-/// Bytes after which a command takes no further operation. Internal.
-pub const TOPIC_BATCH_BYTES_MAX: usize = 512 << 10;
 /// Work after which a command leaves its other operations to the next one. Internal.
 pub const TOPIC_BATCH_WORK_MAX: u64 = 4_000_000;
-/// Commands with messages that one server has in flight. Internal.
-pub const TOPIC_BATCHES_IN_FLIGHT: usize = 4;

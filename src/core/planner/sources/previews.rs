@@ -6,7 +6,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use super::next::is_alike;
-use crate::model::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEW_BRANCHES_MAX};
+use crate::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEW_BRANCHES_MAX};
 use crate::model::preview::{BRANCH_PREFIX, PreviewBranch, PreviewOrigin};
 use crate::model::project::ProjectState;
 use crate::model::role::matches;

@@ -9,11 +9,11 @@ use crate::model::allocation::AllocStatus;
 use crate::model::framework::FrameworkInfo;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::limits::{
-    FRAMEWORK_TASKS_MAX, FRAMEWORKS_MAX, LAUNCH_TASKS_MAX, MESOS_ID_BYTES_MAX,
-    MESOS_TASK_BYTES_MAX, PROJECT_FRAMEWORKS_MAX,
+    FRAMEWORK_TASKS_MAX, FRAMEWORKS_MAX, LAUNCH_TASKS_MAX, PROJECT_FRAMEWORKS_MAX,
 };
 use crate::state::Command;
 use crate::state::frameworks::{FrameworkChange, TaskLaunch};
+use orch_view::limits::{MESOS_ID_BYTES_MAX, MESOS_TASK_BYTES_MAX};
 
 const NAME: &str = "web";
 /// The bytes of a short environment variable in a call.

@@ -14,8 +14,7 @@ use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
 use crate::model::limits::{
     ADOPT_TASKS_MAX, ANOMALIES_KEPT_PER_JOB, ANOMALY_CHANGES_MAX, ANOMALY_JOBS_MAX,
-    DEPENDENCIES_MAX, EXITS_REPORTED_MAX, JOB_VERSIONS_KEPT, NETWORK_CHANGES_MAX,
-    REBALANCE_MOVES_MAX, REPORTS_PER_PROPOSAL_MAX, STOPS_PER_COMMAND_MAX, TASKS_MAX,
+    DEPENDENCIES_MAX, EXITS_REPORTED_MAX, JOB_VERSIONS_KEPT, NETWORK_CHANGES_MAX, TASKS_MAX,
 };
 use crate::model::name::AllocId;
 use crate::model::node::NodeState;
@@ -28,6 +27,8 @@ use crate::state::checks::{StepChange, StepDecision};
 use crate::state::networks::{NetworkChange, NetworkEdit};
 use crate::state::projects::ProjectChange;
 use crate::state::{Adoption, AllocMove, Command};
+use orch_planner::limits::{REBALANCE_MOVES_MAX, STOPS_PER_COMMAND_MAX};
+use orch_server::limits::REPORTS_PER_PROPOSAL_MAX;
 
 pub(super) const CASES: &[Case] = &[
     case("two jobs of 1 MiB in 32 tasks, with 20 versions", |cluster| {

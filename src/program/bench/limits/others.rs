@@ -13,9 +13,8 @@ use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
 use crate::model::limits::{
-    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX,
-    MESOS_ZK_PATH_BYTES_MAX, POOL_NODES_MAX, REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES,
-    ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
+    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MESOS_ZK_PATH_BYTES_MAX, POOL_NODES_MAX,
+    REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES,
 };
 use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
 use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
@@ -30,6 +29,8 @@ use crate::state::pools::{PoolChange, PoolDecision};
 use crate::state::roles::RoleChange;
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
 use crate::state::{Command, JobChange, codec, snapshot};
+use orch_rpc::limits::MARATHON_EDITS_MAX;
+use orch_zkserver::limits::{ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX};
 
 pub(super) const CASES: &[Case] = &[
     case("revoke a server that has made 10,000 tokens", |cluster| {

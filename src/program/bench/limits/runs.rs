@@ -7,9 +7,7 @@ use super::cluster::{
 };
 use super::{Case, case};
 use crate::model::allocation::AllocStatus;
-use crate::model::limits::{
-    BACKFILL_PARALLEL_MAX, BACKFILL_RUNS_MAX, MISSED_RUNS_MAX, REPORTS_PER_PROPOSAL_MAX, STEPS_MAX,
-};
+use crate::model::limits::{BACKFILL_PARALLEL_MAX, BACKFILL_RUNS_MAX, STEPS_MAX};
 use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
 use crate::model::time::{Millis, Timestamp};
@@ -20,6 +18,8 @@ use crate::state::Command;
 use crate::state::budgets::BudgetChange;
 use crate::state::runs::cache::CacheLookup;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
+use orch_planner::limits::MISSED_RUNS_MAX;
+use orch_server::limits::REPORTS_PER_PROPOSAL_MAX;
 
 pub(super) const CASES: &[Case] = &[
     case("start 10 steps of 10,000 cells", |cluster| {

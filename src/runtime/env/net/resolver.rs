@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::model::limits::HOSTS_CACHED_MAX;
+use crate::limits::HOSTS_CACHED_MAX;
 
 /// After this time, the previous result of a lookup is used.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(200);

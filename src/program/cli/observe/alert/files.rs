@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::jobfile::Format;
 use crate::jobs::job_file::text_of;
-use crate::model::limits::API_READ_TIMEOUT_MS;
+use crate::limits::API_READ_TIMEOUT_MS;
 use crate::output::format::{count, first_line, printable};
 use crate::output::{note, warn};
 use crate::since::Since;

@@ -1,4 +1,13 @@
-//! Limits of the NATS endpoint.
+//! The limits of this package; `model/limits` has the rules for them.
+
+pub(crate) use orch_auth::limits::*;
+pub(crate) use orch_model::limits::*;
+pub(crate) use orch_rpc::limits::*;
+
+// --- servers, the log and snapshots ---
+
+/// Bytes in flight on one gRPC stream to a server (flow control). Internal.
+pub const RPC_STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
 // --- NATS ---
 
@@ -26,5 +35,10 @@ pub const NATS_WRITE_TIMEOUT_MS: u64 = 10_000;
 pub const NATS_REPLY_TIMEOUT_MS: u64 = 120_000;
 /// Latest requests from other projects to which one connection can reply.
 pub const NATS_REPLIES_MAX: usize = 4096;
-/// Refusals of one NATS connection that are recorded in the audit log.
-pub const NATS_AUDITED_REFUSALS_MAX: usize = 16;
+
+// --- JetStream ---
+
+/// Bytes of a request to JetStream's API.
+pub const JETSTREAM_REQUEST_BYTES_MAX: usize = 32 << 10;
+/// Waiting pull requests of one connection.
+pub const JETSTREAM_PULLS_MAX: usize = 512;
