@@ -49,8 +49,9 @@ pub(super) async fn adopt_job(
     let view = context.newest().await?;
     let job = admit_one(&context, &caller, &view.state, spec, MissingSecret::Refuse).await?;
     let spec = Arc::clone(&job);
-    let state = view.state.clone();
-    let (wanted, mut refused) = context.work.parse(bytes, move || locate(&state, tasks)).await?;
+    let (state, checked) = (view.state.clone(), spec.clone());
+    let located = move || state.check_job(&checked).map(|()| locate(&state, tasks));
+    let (wanted, mut refused) = context.work.parse(bytes, located).await?.map_err(Problem::from)?;
     let mut by_node: BTreeMap<NodeName, Vec<String>> = BTreeMap::new();
     for (task, node) in &wanted {
         by_node.entry(node.clone()).or_default().push(task.task_id.clone());
