@@ -103,10 +103,9 @@ fn a_volume_keeps_its_replica_or_makes_it_wait() {
     wait_for_state(&cluster, &home, "lost");
     wait_for_status(&cluster, "db", &format!("is on {home}, which is lost"));
     cluster.orch(&["node", "remove", &home]).ok();
-    let rows = cluster.wait_healthy("db", 1);
-    assert_eq!(rows[0]["node"], other);
-    let events = cluster.orch(&["events", "-o", "json"]).ok().stdout;
-    assert!(events.contains("the data there is given up, that of db.0"), "{events}");
+    wait_for_status(&cluster, "db", &format!("was on {home}, which was removed"));
+    cluster.orch(&["volume", "reset", &volume.0]).ok();
+    assert_eq!(cluster.wait_healthy("db", 1)[0]["node"], other);
     cluster.orch(&["stop", "db", "--purge"]).ok();
 }
 

@@ -16,7 +16,8 @@ use orch::model::image::{Image, ImageRef};
 use orch::model::job::TaskSpec;
 use orch::model::name::JobId;
 use orch::model::time::Timestamp;
-use orch::rpc::v1::{FileInfo, FoundContainer};
+use orch::model::volume::VolumeIdentity;
+use orch::rpc::v1::{EngineVolume, FileInfo, FoundContainer};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -46,6 +47,8 @@ pub struct SimMachine(Arc<Mutex<MachineState>>);
 struct MachineState {
     known: BTreeMap<TaskKey, SimTask>,
     handles: u64,
+    /// The volumes of containers.
+    volumes: BTreeMap<String, VolumeIdentity>,
     /// Ports that something else on the machine has for a while.
     held: BTreeMap<u16, Duration>,
     /// No more random failures.
@@ -120,6 +123,7 @@ impl SimMachine {
         let mut tasks = self.lock();
         if disk {
             tasks.known.clear();
+            tasks.volumes.clear();
         }
         let now = with_context(|scene| scene.now);
         for task in tasks.known.values_mut() {
@@ -156,6 +160,12 @@ impl MachineState {
         let now = with_context(|scene| scene.now);
         self.handles += 1;
         let handle = format!("m{}", self.handles);
+        for id in order.spec.volumes.iter().filter_map(|mount| order.spec.volume_of(mount, None)) {
+            let new = || VolumeIdentity::assigned(&clock::random().to_string());
+            if id.name == "rows" {
+                super::volumes::check_start(self.volumes.entry(id.name).or_insert_with(new));
+            }
+        }
         let well_at = now + Duration::from_millis(1) + up_to(1500);
         let is_bad =
             !self.pipeline.run_task(order) || order.spec.command.iter().any(|word| word == FAILS);
@@ -274,6 +284,28 @@ impl Runtime for SimEngine {
 
     fn find<'a>(&'a self, _mesos_tasks: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn volumes<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        name: &'a str,
+        _: bool,
+    ) -> RuntimeFuture<'a, Vec<EngineVolume>> {
+        Box::pin(async move {
+            let mut all = self.machine.lock().volumes.clone();
+            all.retain(|other, _| self.name == "docker" && (name.is_empty() || name == other));
+            // The answer is older than the state when it arrives.
+            sleep(up_to(500)).await;
+            let row = |(name, identity): (String, VolumeIdentity)| EngineVolume {
+                name,
+                identity: identity.0,
+                of_cluster: true,
+                creator: "store".into(),
+                ..EngineVolume::default()
+            };
+            Ok(all.into_iter().map(row).collect())
+        })
     }
 
     /// A name stands for another image each time.

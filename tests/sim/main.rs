@@ -43,6 +43,7 @@ mod topics;
 mod trace;
 mod upgrade;
 mod user;
+mod volumes;
 mod watchdog;
 mod network;
 
@@ -263,6 +264,7 @@ impl TotalCounts {
             .chain(administrator::EXPECTED)
             .chain(declared::EXPECTED)
             .chain(pipeline::EXPECTED)
+            .chain(volumes::EXPECTED)
             .chain(run::EXPECTED_RARELY.into_iter().filter(|_| with_rare));
         expected.filter(|what| !self.0.contains_key(*what)).collect()
     }

@@ -234,6 +234,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     });
     let mut fleet = Fleet::start(&mut cluster);
     let autoscales = autoscale::begin(&mut cluster);
+    let database = super::volumes::begin(&mut cluster);
     let pushers = source::begin(&mut cluster);
     let scheduler = framework::begin(&mut cluster);
     let administrator = Administrator::begin(&mut cluster);
@@ -272,7 +273,9 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     let moved = migration.close(&mut cluster, RECOVERY_TIMEOUT);
     clients.into_iter().for_each(|client| cluster.kernel.end(client, false));
     framework::stop_launches();
+    database.iter().for_each(|operator| cluster.kernel.end(*operator, false));
     fleet.heal(&mut cluster);
+    let volumes = database.map(|_| super::volumes::end(&mut cluster));
     let launched = scheduler.map_or(0, |host| framework::end(&mut cluster, host));
     let syncs = pushers.first().map_or(0, |pusher| source::end(&mut cluster, *pusher));
     if autoscales {
@@ -312,6 +315,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     counts.insert("tasks of frameworks", launched);
     counts.extend(ledger.counts());
     counts.extend(happened);
+    counts.extend(super::volumes::EXPECTED.into_iter().zip(volumes.unwrap_or_default()));
     counts.extend(foundings);
     counts.extend(moved);
     counts.extend(administered);

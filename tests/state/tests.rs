@@ -31,6 +31,7 @@ mod sources;
 mod time;
 mod topics;
 mod totals;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -54,7 +54,10 @@ pub(super) fn read(
         if let Some(mount) = mount {
             let is_directory =
                 matches!(mount.source, VolumeSource::Named(_) | VolumeSource::Path(_));
-            if process && (mount.read_only || !is_directory || how.contains_key(&mount.target)) {
+            let has_options = how
+                .get(&mount.target)
+                .is_some_and(|how| how.without_cluster_keys() != MountOptions::default());
+            if process && (mount.read_only || !is_directory || has_options) {
                 let message = "ro, options and volumes without a source apply to containers only; \
                                use NAME:DIRECTORY, or set image";
                 item.invalid(report, message);
@@ -207,6 +210,33 @@ fn mount_options(
         let given = volume.get("driver_opts");
         let given = given.map(|item| text_map(&item, MapKind::Sysctls, report));
         options.driver_opts = given.unwrap_or_default();
+    }
+    let flag =
+        |key: &str, report: &mut Diagnostics| fields.get(key).and_then(|item| item.boolean(report));
+    options.disposable = flag("disposable", report).unwrap_or(false);
+    options.per_replica = flag("per_replica", report).unwrap_or(false);
+    if let Some(item) = fields.get("writers")
+        && let Some(text) = item.text(report, "one or many")
+    {
+        options.many_writers = text == "many";
+        if !["one", "many"].contains(&text.as_str()) {
+            report_unknown_value(&item, report, &text, &["one", "many"]);
+        }
+    }
+    for item in
+        ["disposable", "per_replica", "writers"].into_iter().filter_map(|key| fields.get(key))
+    {
+        if !matches!(source, VolumeSource::Named(_)) || options.has_driver() {
+            item.invalid(report, "applies to named volumes without a driver only; remove it");
+        }
+    }
+    if let Some(item) =
+        fields.get("per_replica").filter(|_| options.per_replica && options.external)
+    {
+        item.invalid(
+            report,
+            "can't be used with external, since further copies are created; remove one",
+        );
     }
     options
 }

@@ -316,6 +316,9 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
         put(&mut map, "tmpfs", json!({ "options": options }));
     }
     if let Some(how) = options.mounts.get(&mount.target) {
+        put_unless_empty(&mut map, "disposable", json!(how.disposable));
+        put_unless_empty(&mut map, "per_replica", json!(how.per_replica));
+        put_unless_empty(&mut map, "writers", json!(how.many_writers.then_some("many")));
         let mut bind = Map::new();
         let create = how.create.as_ref();
         let create = create.map(|below| if below == "/" { json!(true) } else { json!(below) });

@@ -17,6 +17,7 @@ use super::run::StepAttempt;
 use super::small_map::SmallMap;
 use super::sparse::Sparse;
 use super::time::{Millis, Timestamp};
+use super::volume::VolumeGrant;
 use super::workflow::StepQuestion;
 use super::workflow::budget::Amounts;
 
@@ -199,10 +200,13 @@ pub struct Grant {
     pub images: SmallMap<TaskName, ImageChoice>,
     /// The anonymous volumes created by the job's allocations up to this ID were purged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub purged_up_to: Option<AllocId>,
+    pub purged_up_to: Sparse<Option<AllocId>>,
     /// Its address on cluster networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<std::net::Ipv4Addr>,
+    /// The copies of its named volumes; empty below format 4.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Sparse<Vec<VolumeGrant>>,
 }
 
 /// The desired state of an allocation.
@@ -336,6 +340,8 @@ pub enum ReportKind {
     RuntimeDown,
     /// Another program has its port.
     PortInUse,
+    /// The copy of a volume is gone, or is another.
+    VolumeMissing,
     /// It could not be started.
     NotStarted,
     /// It runs, and fails a check.

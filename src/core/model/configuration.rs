@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::container::MountOptions;
 use super::expression::text::{expressions, fill_text};
 use super::expression::{LongNumbers, MeteredScope, Scope, Value};
 use super::fetch::MESOS_SANDBOX;
@@ -382,6 +383,20 @@ pub fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
         && one.options.default_working_dir.as_deref() == Some(MESOS_SANDBOX)
     {
         return runs_the_same(other, one);
+    }
+    if one.options.mounts != other.options.mounts {
+        // The replicas of an app never shared a copy.
+        let mounted = |task: &TaskSpec| {
+            let mut task = task.clone();
+            let may_share = !task.is_from_marathon();
+            task.edit_mounts(|how| {
+                let per_replica = how.per_replica && may_share;
+                *how = MountOptions { per_replica, ..how.without_cluster_keys() };
+            });
+            task
+        };
+        let [one, other] = [one, other].map(mounted);
+        return one.options.mounts == other.options.mounts && runs_the_same(&one, &other);
     }
     let without = |task: &TaskSpec| {
         let mut task = task.clone();

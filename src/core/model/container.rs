@@ -109,6 +109,15 @@ pub struct MountOptions {
     /// Named volumes: options of the driver.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub driver_opts: BTreeMap<String, String>,
+    /// Named volumes: whether a replica may start without the data.
+    #[serde(skip_serializing_if = "is_false")]
+    pub disposable: bool,
+    /// Named volumes: whether each replica has a copy of its own.
+    #[serde(skip_serializing_if = "is_false")]
+    pub per_replica: bool,
+    /// Named volumes: whether several replicas can safely write to one copy.
+    #[serde(skip_serializing_if = "is_false")]
+    pub many_writers: bool,
 }
 
 /// A file whose contents come with the job.

@@ -127,15 +127,7 @@ impl JobSpec {
     /// Whether it has data that stays on the node: in named volumes, or in directories of the host
     /// that were made for it.
     pub fn has_local_data(&self) -> bool {
-        let is_data = |task: &TaskSpec, mount: &VolumeMount| match mount.source {
-            VolumeSource::Named(_) => true,
-            VolumeSource::Path(_) => {
-                let how = task.options.mounts.get(&mount.target);
-                !mount.read_only && how.is_some_and(|how| how.create.is_some())
-            }
-            VolumeSource::Tmpfs | VolumeSource::Own => false,
-        };
-        self.tasks.iter().any(|task| task.volumes.iter().any(|mount| is_data(task, mount)))
+        self.tasks.iter().any(|task| task.volumes.iter().any(|mount| task.has_local_data_at(mount)))
     }
 
     /// Whether it is a service of a Compose file.

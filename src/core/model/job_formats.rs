@@ -3,7 +3,7 @@
 use super::expose::ExposeSpec;
 use super::fetch::MESOS_SANDBOX;
 use super::job::{
-    HealthCheck, JobKind, JobSpec, TaskSpec, UpdatePolicy, VolumeMount, VolumeSource,
+    HealthCheck, JobKind, JobSpec, MountOptions, TaskSpec, UpdatePolicy, VolumeMount, VolumeSource,
 };
 use crate::limits::CHECK_RETRIES_MAX;
 
@@ -66,6 +66,18 @@ impl JobSpec {
 
     /// Whether a server of release 0.3.0 would drop a part of it.
     pub fn needs_format_4(&self) -> bool {
-        self.all_tasks().any(|task| task.options.default_working_dir.is_some())
+        self.all_tasks().any(|task| {
+            task.options.default_working_dir.is_some()
+                || task.options.mounts.values().any(MountOptions::has_cluster_keys)
+        })
+    }
+
+    /// Converts the persistent volumes of an app to those of release 0.3.0: one on each node.
+    pub fn translate_volumes_for_format_3(&mut self) {
+        let mut mounts = self.tasks.iter().flat_map(|task| task.options.mounts.values());
+        if self.is_from_marathon() && mounts.any(|how| how.per_replica) {
+            self.tasks.iter_mut().for_each(|task| task.edit_mounts(|how| how.per_replica = false));
+            self.placement.max_per_node = Some(1);
+        }
     }
 }

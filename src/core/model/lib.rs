@@ -73,5 +73,6 @@ pub mod trace;
 pub mod validate;
 pub mod url;
 pub mod variable;
+pub mod volume;
 pub mod work;
 pub mod workflow;

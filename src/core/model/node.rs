@@ -92,6 +92,21 @@ impl NodeSpec {
         self.is_at_least_0_3() && !self.version.starts_with("0.3.")
     }
 
+    /// Whether its agent reports and checks the identities of volumes.
+    pub fn checks_volumes(&self) -> bool {
+        self.has_default_working_dir()
+    }
+
+    /// Whether its agent can list volumes.
+    pub fn lists_volumes(&self) -> bool {
+        self.is_at_least_0_3() && !self.is_simulated()
+    }
+
+    /// Whether its agent has reached a container engine since its start.
+    pub fn has_engine(&self) -> bool {
+        self.runtimes.contains("docker") || self.attributes.contains_key("docker.version")
+    }
+
     fn is_at_least_0_3(&self) -> bool {
         !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }

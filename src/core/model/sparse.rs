@@ -26,6 +26,7 @@ pub(crate) use static_default;
 
 static_default!(String, String::new());
 static_default!(Option<String>, None);
+static_default!(Option<super::name::AllocId>, None);
 static_default!(Vec<u32>, Vec::new());
 static_default!(BTreeMap<String, String>, BTreeMap::new());
 

@@ -152,7 +152,13 @@ fn expire_nodes(pass: &mut Pass<'_>) {
     let mut gone: BTreeSet<&NodeName> =
         state.nodes().map(|node| &**node).filter(is_gone).map(|node| &node.name).collect();
     if !gone.is_empty() {
-        let homes = state.jobs().flat_map(|(_, job)| job.homes.values());
+        // A node that has not listed its volumes may have some.
+        gone.retain(|node| {
+            state.volume_on(node).is_none() && !state.volumes().awaited().contains(*node)
+        });
+        let jobs =
+            state.jobs().filter(|(_, job)| !job.homes.is_empty() && state.keeps_homes(job.spec()));
+        let homes = jobs.flat_map(|(_, job)| job.homes.values());
         homes.for_each(|home| {
             gone.remove(home);
         });

@@ -20,6 +20,7 @@ use crate::model::name::JobId;
 use crate::model::node::Node;
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
+use crate::state::volumes::VolumeWait;
 use crate::state::{Command, Job, State};
 
 /// What a job's deployment allows now.
@@ -203,10 +204,12 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
                 .get(index)
                 .is_none_or(|place| place.is_vacant() && place.last().is_none_or(is_blameless))
     };
-    let has_data = job.spec().has_local_data();
-    let home = |index: &u32| job.homes.get(index).filter(|_| has_data);
-    let is_away = |index: &u32| {
-        home(index).is_some_and(|home| !state.node(home).is_some_and(|node| node.is_schedulable()))
+    let home = |index: &u32| state.data_node(id, job.spec(), *index);
+    let is_away = |index: &u32| match home(index) {
+        Ok(home) => {
+            home.is_some_and(|home| !state.node(home).is_some_and(|node| node.is_schedulable()))
+        }
+        Err(wait) => matches!(wait, VolumeWait::Missing { .. }),
     };
     // Without local data, all replicas have the same choice of nodes.
     let lacks_capacity = |index: &u32| {
@@ -229,7 +232,7 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
         };
         let mut fleet = Fleet::new(state);
         // Capacity is being freed, so that it will be placed soon.
-        home(&index).is_none()
+        home(&index) == Ok(None)
             && fleet.place(&request).is_err()
             && fleet.free_capacity(&request).is_none()
     };

@@ -132,7 +132,7 @@ impl<'s> ServicePass<'_, 's> {
     /// eligible for new work.
     fn can_place_replacement(&self, index: u32) -> bool {
         let spec = self.job.spec();
-        let home = self.job.homes.get(&index).filter(|_| spec.has_local_data());
+        let Ok(home) = self.pass.state.data_node(self.id, spec, index) else { return false };
         home.is_none_or(|home| {
             let node = self.pass.state.node(home);
             node.is_some_and(|node| {
@@ -384,7 +384,7 @@ impl<'s> ServicePass<'_, 's> {
             return;
         }
         // Its data is on that node: it stays there, or until the drain's deadline.
-        if self.job.spec().has_local_data() {
+        if self.pass.state.stays_with_data(self.id, self.job.spec()) {
             return;
         }
         let others: Vec<_> = slot

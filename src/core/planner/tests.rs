@@ -38,6 +38,7 @@ mod shares;
 mod shortage;
 mod replacements;
 mod surge;
+mod volumes;
 mod maintenance;
 
 /// A cluster without clocks and wires.

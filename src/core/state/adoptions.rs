@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::command::Adoption;
-use super::format::SECOND;
+use super::format::{FOURTH, SECOND};
 use super::projects::SpecOrigin;
 use super::{ApplyContext, Placement, Rejected, RejectedCode, Reply, State};
 use crate::limits::ADOPT_TASKS_MAX;
@@ -60,6 +60,14 @@ impl State {
         }
         if let Some(rule) = spec.placement.require.iter().find(|rule| !rule.holds(node)) {
             return Some(format!("node {name} does not keep the rule {rule}"));
+        }
+        match self
+            .data_node(&spec.id(), spec, *index)
+            .map(|node| node.filter(|_| self.format() >= FOURTH))
+        {
+            Ok(Some(other)) if other != name => return Some(format!("its data is on {other}")),
+            Err(wait) => return Some(wait.to_string()),
+            Ok(_) => {}
         }
         let here = seen.nodes.get(name).copied().unwrap_or(0);
         if spec.placement.max_per_node.is_some_and(|max| here >= max) {

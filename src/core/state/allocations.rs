@@ -1,7 +1,7 @@
 //! The life of allocations after their placement: stops, status, history and expiry.
 //!
-//! A replica with local data stays on the node where it first ran. One that never started has no
-//! data, and can be placed elsewhere.
+//! A replica with local data that `volumes` has no record of stays on the node where it first ran.
+//! One that never started has no data, and can be placed elsewhere.
 //!
 //! An ended allocation never runs again, except on a lost node that reconnects. If it kept running
 //! there and is healthy, it is kept and its replacement stops, since the older one has open client
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use super::availability::ServingCounts;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
+use super::format::FOURTH;
 use super::jobs::JobOutcome;
 use super::{AllocChange, ApplyContext, Command, Event, Rejected, Reply, State, cost};
 use crate::limits::ALLOCATION_NOTES_KEPT;
@@ -55,7 +56,12 @@ impl ApplyContext<'_> {
         let has_home = spec.has_local_data() && spec.kind != JobKind::System;
         // An allocation that is being stopped has no say: its replacement may already run
         // elsewhere.
-        if has_home && alloc.desired == Desired::Run && !job.homes.contains_key(&alloc.index) {
+        // From format 4 on, a replica can move with its volumes.
+        let is_known = job
+            .homes
+            .get(&alloc.index)
+            .is_some_and(|home| *home == alloc.node || self.state.format() < FOURTH);
+        if has_home && alloc.desired == Desired::Run && !is_known {
             self.work.add(cost::JOB);
             let mut job = (**job).clone();
             job.homes.insert(alloc.index, alloc.node.clone());
@@ -126,6 +132,7 @@ impl ApplyContext<'_> {
         if status == AllocStatus::Lost {
             // It may have started without a report.
             self.record_home(&alloc);
+            self.assign_volumes(&alloc);
         }
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Status, message);

@@ -383,6 +383,8 @@ pub enum Command {
     ChangeFramework(Box<FrameworkChange>),
     /// Changes how Mesos' clients find the leader.
     ChangeMesosMasters(Box<MesosMasterChange>),
+    /// Changes the records of volumes.
+    ChangeVolumes(Box<super::volumes::VolumeChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -411,6 +413,7 @@ macro_rules! match_command {
             $crate::Command::ChangeTopics($change) => $each,
             $crate::Command::ChangeFramework($change) => $each,
             $crate::Command::ChangeMesosMasters($change) => $each,
+            $crate::Command::ChangeVolumes($change) => $each,
             $($others)*
         }
     };

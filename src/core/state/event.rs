@@ -20,6 +20,7 @@ use crate::model::secret::SecretId;
 use crate::model::source::{SourceEvent, SourceId};
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariablePath};
+use crate::model::volume::VolumeEvent;
 
 /// An event with its index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,6 +169,13 @@ pub enum Event {
     PoolChanged { name: String, change: PoolEvent, message: String },
     /// A source has changed, or has a result.
     SourceChanged { source: SourceId, change: SourceEvent, message: String },
+    /// The copy of a volume on a node has changed.
+    VolumeChanged {
+        project: Option<ProjectName>,
+        name: String,
+        node: NodeName,
+        change: VolumeEvent,
+    },
 }
 
 impl Event {
@@ -189,6 +197,7 @@ impl Event {
             | Self::PolicyChanged { .. }
             | Self::PoolChanged { .. }
             | Self::SourceChanged { .. }
+            | Self::VolumeChanged { .. }
             | Self::LayerChanged { .. }
             | Self::SecretChanged { .. }
             | Self::Restored
@@ -449,6 +458,7 @@ macro_rules! row_event {
             | $crate::Event::PoolChanged { .. }
             | $crate::Event::SecretChanged { .. }
             | $crate::Event::SourceChanged { .. }
+            | $crate::Event::VolumeChanged { .. }
     };
 }
 
@@ -508,6 +518,14 @@ impl Event {
                 name: Some(name.as_str()),
                 version: None,
                 message,
+            },
+            Self::VolumeChanged { project, name, node, change } => RowChange {
+                kind: "volume",
+                change: (*change).into(),
+                project: project.as_ref(),
+                name: Some(name.as_str()).filter(|name| !name.is_empty()),
+                version: None,
+                message: node.as_str(),
             },
             Self::SecretChanged { secret, version } => RowChange {
                 kind: "secret",

@@ -46,7 +46,7 @@ pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
-/// agents' reports, and reasons of refusals.
+/// agents' reports, and reasons of refusals; records of volumes, and their keys.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -61,6 +61,7 @@ pub fn release(version: String, format: u32) -> String {
 pub fn to_stored(mut job: JobSpec, format: u32) -> JobSpec {
     if format < FOURTH && job.needs_format_4() {
         job.each_part(|part| part.tasks.iter_mut().for_each(TaskSpec::translate_for_format_3));
+        job.translate_volumes_for_format_3();
     }
     if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
         Arc::make_mut(workflow).drop_notes();
@@ -217,6 +218,9 @@ impl ApplyContext<'_> {
         }
         self.begin_separation();
         self.keep_all_auth_jobs(before);
+        if before < FOURTH && format >= FOURTH {
+            self.begin_volumes();
+        }
         if reaches_third {
             self.revoke_tokens_of_other_servers();
         }

@@ -416,6 +416,7 @@ impl ApplyContext<'_> {
         if job.purged {
             job.exceptions = None;
         }
+        self.update_volume_keys(id, &spec);
         // It is copied, and compared with each version; a very large one only with the newest.
         let size = work::of(&spec);
         let compared = if self.state.is_bounded() {

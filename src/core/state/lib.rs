@@ -67,6 +67,7 @@ pub mod topics;
 pub mod totals;
 pub mod traces;
 pub mod variables;
+pub mod volumes;
 pub mod znodes;
 
 use self::apply::ApplyContext;
@@ -107,6 +108,7 @@ macro_rules! with_tables {
             topics: crate::topics::TopicTable => Topic,
             frameworks: crate::frameworks::FrameworkTable => Framework,
             mesos_masters: crate::mesos_masters::MesosMasterTable => MesosMaster,
+            volumes: crate::volumes::VolumeTable => Volume,
         }
     };
 }

@@ -86,10 +86,24 @@ impl ApplyContext<'_> {
         self.put_node(node, change);
         if another {
             self.lose_allocs(name, &Reason::NodeReset);
+            self.doubt_volumes(name);
         } else if let Some(since) = lost_since {
             self.recover_allocs(name, since);
         }
         Ok(Reply::Done)
+    }
+
+    /// After a restore: an agent that stays connected does not say again what it is and can do.
+    pub(super) fn keep_node_specs(&mut self, before: &State) {
+        for current in before.nodes().filter(|_| before.format() >= super::format::FOURTH) {
+            let saved = self.state.node(&current.name).map(Arc::as_ref);
+            let is_outdated =
+                |saved: &&Node| saved.agent_id == current.agent_id && saved.spec != current.spec;
+            if let Some(saved) = saved.filter(is_outdated) {
+                let node = Node { spec: current.spec.clone(), ..saved.clone() };
+                self.put_node(node, NodeChange::Registered);
+            }
+        }
     }
 
     fn put_node(&mut self, mut node: Node, change: NodeChange) {
@@ -269,6 +283,7 @@ impl ApplyContext<'_> {
         self.state.draining.remove(name);
         self.state.projects.index_node(name, None);
         let message = self.remove_homes(name);
+        self.leave_volumes(name);
         self.emit(Event::NodeChanged {
             node: name.clone(),
             change: NodeChange::Removed,
@@ -278,7 +293,7 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    /// Deletes the records of data on a removed node, so that its replicas can be placed elsewhere.
+    /// Deletes the homes on a removed node, so that its replicas can be placed elsewhere.
     /// Returns the reason for its event.
     fn remove_homes(&mut self, name: &NodeName) -> Reason {
         let at_home: Vec<_> = self
@@ -293,7 +308,9 @@ impl ApplyContext<'_> {
         for (id, known) in at_home {
             let mut job = (*known).clone();
             for (index, _) in known.homes.iter().filter(|(_, home)| *home == name) {
-                gone.push(format!("{id}.{index}"));
+                if self.state.keeps_homes(known.spec()) {
+                    gone.push(format!("{id}.{index}"));
+                }
                 job.homes.remove(index);
             }
             self.work.add(cost::JOB);

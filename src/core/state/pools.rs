@@ -168,11 +168,12 @@ impl State {
         &self.pools
     }
 
-    /// The nodes with volumes of replicas, each with one of the jobs.
+    /// The nodes with data of replicas that has no record, each with one of the jobs.
     pub fn nodes_with_data(&self) -> BTreeMap<&NodeName, &JobId> {
         let mut found = BTreeMap::new();
         for (id, job) in self.jobs() {
-            for node in job.homes.values().chain(job.volume_nodes.values()) {
+            let homes = job.homes.values().filter(|_| self.keeps_homes(job.spec()));
+            for node in homes.chain(job.volume_nodes.values()) {
                 found.insert(node, id);
             }
         }
@@ -239,7 +240,9 @@ impl ApplyContext<'_> {
             self.work.add_each(rows, cost::LOOKUP);
             is_current &= (node.state != NodeState::Ready || node.drain.is_some())
                 && self.state.allocs_on(&node.name).all(|alloc| alloc.ended())
-                && !self.state.nodes_with_data().contains_key(&node.name);
+                && !self.state.nodes_with_data().contains_key(&node.name)
+                && self.state.volume_on(&node.name).is_none()
+                && !self.state.volumes().awaited().contains(&node.name);
         }
         if !is_current {
             return Err(conflict(format!("pool {name} or its nodes have changed since")));

@@ -15,6 +15,7 @@ use crate::model::gpu::GpuUse;
 use crate::model::job::{JobSpec, Protocol, TaskSpec};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
 use crate::model::node::Node;
+use crate::model::ownership::NameKind;
 use crate::model::project::isolated;
 use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
@@ -301,12 +302,20 @@ impl State {
             None => spec.clone(),
         };
         self.adapt_working_dirs(alloc, &mut spec);
+        let mut owners = self.labelled_names(&spec);
+        for grant in alloc.grant.volumes.iter().filter(|grant| grant.number > 0) {
+            Arc::make_mut(&mut spec).tasks.iter_mut().for_each(|task| alloc.name_copies(task));
+            let own = owners
+                .iter_mut()
+                .filter(|(name, _)| name.kind == NameKind::Volume && name.text == grant.id.name);
+            own.for_each(|(name, _)| name.text = grant.id.copy_name(grant.number));
+        }
         Some(Assignment {
             id: alloc.id,
             version: alloc.version,
             index: alloc.index,
             grant: alloc.grant.clone(),
-            owners: self.labelled_names(&spec),
+            owners,
             spec,
         })
     }

@@ -163,6 +163,7 @@ impl ApplyContext<'_> {
         }
         let other = restored.cluster_id != now.cluster_id;
         let saved_format = restored.format();
+        let saved_cluster = restored.cluster_id;
         for table in restored.tables_mut() {
             table.merge_current(now, other);
         }
@@ -197,7 +198,9 @@ impl ApplyContext<'_> {
             restored.keep_tasks_ended(now);
         }
         restored.renew_orders(self.stamp.index);
-        *self.state = restored;
+        let before = std::mem::replace(self.state, restored);
+        self.keep_node_specs(&before);
+        self.restore_volumes(&before, saved_format, saved_cluster);
         self.begin_separation();
         self.keep_all_auth_jobs(saved_format);
         self.sync_receivers();

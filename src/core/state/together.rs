@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
+use super::format::FOURTH;
 use super::{Job, State};
 use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
@@ -35,12 +36,20 @@ impl State {
     /// node with its data takes precedence, since data can't move.
     pub fn group_node(&self, id: &JobId, spec: &JobSpec) -> Option<&NodeName> {
         let group = spec.placement.together.as_ref()?;
-        let home = |job: &'_ Arc<Job>| {
-            job.spec().has_local_data().then(|| job.homes.values().next().cloned()).flatten()
+        let home = |id: &JobId, job: &Arc<Job>| {
+            let spec = job.spec();
+            let first = job
+                .homes
+                .values()
+                .next()
+                .filter(|_| self.keeps_homes(spec) && spec.has_local_data());
+            let bound =
+                (self.format() >= FOURTH).then(|| self.data_node(id, spec, 0).ok()).flatten();
+            bound.flatten().or(first).cloned()
         };
         let members = || self.group(&id.project, group);
-        let own = self.job(id).and_then(home);
-        if let Some(home) = own.or_else(|| members().find_map(|(_, job)| home(job))) {
+        let own = self.job(id).and_then(|job| home(id, job));
+        if let Some(home) = own.or_else(|| members().find_map(|(id, job)| home(id, job))) {
             return self.node(&home).map(|node| &node.name);
         }
         let keeps = |node: &Arc<Node>| node.state == NodeState::Ready && node.drain.is_none();

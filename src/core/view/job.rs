@@ -118,6 +118,9 @@ pub struct JobStatus {
     /// The images that the image names of its current version resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
+    /// The copies of named volumes that its replicas have; at most 20.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<super::volume::JobVolume>,
     /// What may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -268,6 +271,9 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
+    /// What a new number of replicas means for its volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Changes the number of replicas of a service.

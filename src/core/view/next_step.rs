@@ -82,7 +82,9 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
                 "on the nodes without a running Docker engine",
             );
         }
-        if has("quota") || has("project_inactive") {
+        if ["volume_missing", "volume_ambiguous", "volumes_apart"].into_iter().any(has) {
+            add("orch volume ls".to_owned(), "list the copies of volumes")
+        } else if has("quota") || has("project_inactive") {
             add(format!("orch project status {}", row.project), "show its state and quota")
         } else {
             add("orch node ls".to_owned(), "list nodes with their free resources")
@@ -111,6 +113,10 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     let gave_up = status.allocations.iter().any(|copy| copy.gave_up);
     if row.state == "stopped" {
         add(format!("orch restart {name}"), "start it again");
+    } else if let Some(volume) =
+        status.volumes.iter().find(|one| matches!(&*one.status, "missing" | "replaced"))
+    {
+        add(format!("orch volume status {} -p {}", volume.name, row.project), "show its copies");
     } else if gave_up {
         add(format!("orch restart {name}"), "retry with the same version");
     } else if !status.failures.is_empty() && crashed.is_none() && under_way.is_none() {

@@ -80,6 +80,9 @@ impl Render for Reason {
             }
             Self::BudgetSet { of, limits } => format!("budget of {of} set to {limits}"),
             Self::AfterRejection { cause } => format!("{}, after a rejection", cause.sentence()),
+            Self::VolumeChanged { volume } => {
+                format!("its copy of volume {volume} may be another now")
+            }
             Self::NameClaimed { name } => format!("{name} claimed"),
             Self::NameReleased { name } => format!("{name} released"),
             Self::NameShared { name, with } => format!("{name} shared with {with}"),

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::model::project::ISOLATED_VOLUME;
+use crate::time::Time;
 
 /// A volume on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -26,6 +27,77 @@ pub struct VolumeRow {
     /// Of an anonymous volume: its path in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// It is a directory of the agent, for processes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub process: bool,
+    /// What the cluster has recorded of it; absent for anonymous volumes and those with a driver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<CopyRecord>,
+}
+
+/// The record of a named volume's copy on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CopyRecord {
+    /// `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
+    /// its jobs wait for an operator: `missing`, `replaced`, `node_removed`.
+    pub status: String,
+    /// Whether no job depends on it.
+    pub disposable: bool,
+    /// Whether the volume has no other copy.
+    pub only_copy: bool,
+    /// The replicas that stay with it, also of purged jobs, for example `shop/db.0`.
+    pub replicas: Vec<String>,
+    /// The replica that last mounted it for writing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_writer: Option<String>,
+    /// When it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_mounted_at: Option<Time>,
+    /// What an operator should know or do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+impl VolumeRow {
+    /// Whether it is only the record of a copy that is gone.
+    pub fn is_lost(&self) -> bool {
+        self.record
+            .as_ref()
+            .is_some_and(|record| matches!(&*record.status, "missing" | "node_removed"))
+    }
+}
+
+/// The copy of a named volume that replicas of a job have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JobVolume {
+    /// Its name in the engine.
+    pub name: String,
+    /// Its node.
+    pub node: String,
+    /// As in the list of volumes.
+    pub status: String,
+}
+
+/// The outcome of a reset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeReset {
+    /// The volume's name in the engine.
+    pub name: String,
+    /// The nodes whose copies were given up.
+    pub nodes: Vec<String>,
+    /// Set if its jobs may get another copy, and not an empty one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// Resetting a volume.
+#[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ResetVolume {
+    /// Its project [default: default].
+    pub project: Option<String>,
+    /// The node of the copy [default: each one whose copy is gone].
+    pub node: Option<String>,
 }
 
 /// A node whose volumes are missing from a list.
@@ -92,6 +164,9 @@ pub struct RemoveVolume {
     pub project: Option<String>,
     /// Its node.
     pub node: String,
+    /// That of processes, if containers have one of the same name there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub process: bool,
 }
 
 /// Saving a volume.
@@ -102,7 +177,10 @@ pub struct SaveVolume {
     pub project: Option<String>,
     /// Its node.
     pub node: String,
-    /// Don't pause the containers that use it.
+    /// That of processes, if containers have one of the same name there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub process: bool,
+    /// Don't pause the tasks that use it.
     #[serde(default)]
     pub live: bool,
 }
@@ -115,6 +193,9 @@ pub struct RestoreVolume {
     pub project: Option<String>,
     /// Its node.
     pub node: String,
+    /// That of processes, if containers have one of the same name there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub process: bool,
     /// Only check that it can be restored there; needs no body.
     #[serde(default)]
     pub dry_run: bool,

@@ -129,10 +129,6 @@ pub(super) fn draft(
     let mut placement = PlacementDraft::default();
     placement.constraints(fields.list("constraints", notes), notes);
     placement.roles(&mut fields, notes);
-    if volumes.local {
-        // Two replicas on a node would share the volume.
-        placement.at_most(1);
-    }
     let alone = ports.fixed() || volumes.local;
     add_policies(
         &mut fields,

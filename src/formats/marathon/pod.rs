@@ -113,7 +113,7 @@ pub(super) fn draft(
         notes.essential("containers", "", why, "give each an image, or use the network mode host");
     }
     let here = UpdateContext { instances: draft.replicas, one_per_host: fixed || local, grace };
-    scheduling(&mut fields, here, local, &mut draft, notes);
+    scheduling(&mut fields, here, &mut draft, notes);
     fields.report_lost("executorResources", notes, "orch has no executors", "no action needed");
     fields.report_lost(
         "linuxInfo",
@@ -372,7 +372,7 @@ fn mounts(
                 json!({ "type": "bind", "source": host, "target": target })
             }
             Some(PodVolume::Named(volume)) => {
-                json!({ "type": "volume", "source": volume, "target": target })
+                json!({ "type": "volume", "source": volume, "target": target, "per_replica": true })
             }
             Some(PodVolume::Scratch(name)) => {
                 scratch
@@ -402,7 +402,6 @@ fn mounts(
 fn scheduling(
     fields: &mut JsonFields,
     here: UpdateContext,
-    local: bool,
     draft: &mut JobDraft,
     notes: &mut FindingCollector,
 ) {
@@ -431,9 +430,6 @@ fn scheduling(
         }
         report_unsupported(&mut scheduling, notes);
         scheduling.finish(notes);
-    }
-    if local {
-        placement.at_most(1);
     }
     if let Some(placement) = placement.entry() {
         draft.rules.insert("placement".into(), placement);

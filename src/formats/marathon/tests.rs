@@ -140,8 +140,12 @@ fn what_would_lose_data_is_essential() {
     assert_eq!(task.volumes[0].target, "/mnt/mesos/sandbox/data");
     assert!(task.volumes[1].read_only);
     assert_eq!(task.cap_add, ["SYS_ADMIN"]);
-    // Two replicas on a node would share the volume.
-    assert_eq!(job.spec.placement.max_per_node, Some(1));
+    assert!(job.spec.volume_uses(false)[0].is_per_replica);
+    assert_eq!(job.spec.placement.max_per_node, None);
+    let mut older = job.spec.clone();
+    older.translate_volumes_for_format_3();
+    assert!(older.runs_the_same_as(&job.spec) && !older.needs_format_4());
+    assert_eq!(older.placement.max_per_node, Some(1));
     let roots = translation.findings.iter().find(|f| f.field == "container.volumes").unwrap();
     assert!(roots.id == "*" && roots.remedy.contains("--volume-root /etc/x"), "{roots:?}");
 }

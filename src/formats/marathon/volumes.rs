@@ -120,7 +120,8 @@ fn persistent_volumes(list: &[JsonFields], owner: &str) -> BTreeMap<String, Pers
 }
 
 fn named(volume: &str, target: &str, read_only: bool) -> Value {
-    let mut entry = json!({ "type": "volume", "source": volume, "target": target });
+    let mut entry =
+        json!({ "type": "volume", "source": volume, "target": target, "per_replica": true });
     if read_only {
         entry["read_only"] = json!(true);
     }

@@ -1,7 +1,12 @@
 //! The parts of the agent that sessions need to create containers of their own.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
 use crate::agent::docker::Docker;
-use crate::agent::launch_spec::TaskOwner;
+use crate::agent::launch_spec::{TaskKey, TaskOwner};
+use crate::agent::runtime::Runtime;
 use crate::agent::secrets::SecretManager;
 use crate::agent::view::TaskView;
 use crate::model::agent::Config;
@@ -16,4 +21,15 @@ pub(crate) struct EngineAccess {
     pub(crate) dns: Option<Dns>,
     pub(crate) secrets: SecretManager,
     pub(crate) tasks: Vec<TaskView>,
+}
+
+/// What a session needs for the volumes of any runtime, at one moment.
+#[derive(Debug)]
+pub(crate) struct VolumeAccess {
+    pub(crate) owner: TaskOwner,
+    pub(crate) data_dir: PathBuf,
+    /// Those that answer, by name.
+    pub(crate) runtimes: BTreeMap<&'static str, Arc<dyn Runtime>>,
+    /// The processes that run, each with one of its volumes.
+    pub(crate) processes: Vec<(TaskKey, String)>,
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::converge;
 use super::docker::EngineFacts;
-use super::engine_access::EngineAccess;
+use super::engine_access::{EngineAccess, VolumeAccess};
 use super::images::ImagePrefetch;
 use super::launch_spec::{TaskKey, TaskOwner};
 use super::measurements::MeasureTarget;
@@ -56,6 +56,8 @@ pub(super) enum Event {
     Containers { reply: oneshot::Sender<Option<Arc<dyn Runtime>>> },
     /// A session asks for the engine, to create containers of its own.
     Engine { reply: oneshot::Sender<Option<EngineAccess>> },
+    /// A session asks for the runtimes and for the tasks with volumes; none before the first welcome.
+    Volumes { reply: oneshot::Sender<Option<VolumeAccess>> },
     /// The settings were read again.
     Reloaded(Box<Config>),
     /// The duration of a start in milliseconds.

@@ -559,6 +559,7 @@ impl EventLoop {
                 let _ = reply.send(self.targets());
             }
             Event::Engine { reply } => drop(reply.send(self.engine_access())),
+            Event::Volumes { reply } => drop(reply.send(self.volume_access())),
             Event::Containers { reply } => {
                 let _ = reply.send(self.runtimes.get("docker").cloned());
             }

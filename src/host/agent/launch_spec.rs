@@ -16,6 +16,7 @@ use crate::model::marathon::{LABEL_ID, LABEL_SERVICE_PORTS, instance_id, task_id
 use crate::model::name::ProjectName;
 use crate::model::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use crate::model::ownership::ClusterName;
+use crate::model::volume::VolumeIdentity;
 
 /// The owner of tasks: an agent only touches its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +145,8 @@ pub struct LaunchSpec {
     pub volumes_of: VolumeScope,
     /// The anonymous volumes of allocations up to this one were purged.
     pub purged_up_to: Option<AllocId>,
+    /// The named volumes that have to exist, with their identities.
+    pub expected_volumes: BTreeMap<String, VolumeIdentity>,
 }
 
 /// What the anonymous volumes of a task belong to.
@@ -215,7 +218,17 @@ impl LaunchSpec {
             JobKind::System => VolumeScope::Node,
             _ => VolumeScope::Replica,
         };
+        let expected_volumes = spec.volumes.iter().filter_map(|mount| {
+            let id = spec.volume_of(mount, None)?;
+            let mut grants = assignment.grant.volumes.iter();
+            let grant = grants.find(|grant| {
+                grant.id.is_process == id.is_process && grant.id.copy_name(grant.number) == id.name
+            })?;
+            Some((id.name, grant.expected.clone()?))
+        });
+        let expected_volumes = expected_volumes.collect();
         let mut order = Self {
+            expected_volumes,
             key: TaskKey { alloc: assignment.id, task: task.clone() },
             owner: owner.clone(),
             generation: assignment.grant.generation,
@@ -236,7 +249,7 @@ impl LaunchSpec {
             image_choice: assignment.grant.images.get(task).cloned(),
             image_id: None,
             volumes_of,
-            purged_up_to: assignment.grant.purged_up_to,
+            purged_up_to: *assignment.grant.purged_up_to,
         };
         order.environment = environment(&order, assignment, address);
         Some(order)

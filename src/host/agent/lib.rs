@@ -55,6 +55,7 @@ mod session_exec;
 mod session_files;
 mod session_permit;
 mod session_port;
+mod session_process_volume;
 mod session_volume;
 mod sessions;
 pub mod simulate;
@@ -62,6 +63,7 @@ mod start;
 mod runs;
 mod store;
 mod view;
+mod volume_check;
 mod volumes;
 mod runtime_monitor;
 

@@ -17,13 +17,14 @@ use super::log_scan::LogSearch;
 use super::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
+use crate::model::allocation::ReportKind;
 use crate::model::image::Image;
 use crate::model::job::{HealthCheck, TaskSpec};
 use crate::model::log_match::FieldCondition;
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
 use crate::model::workflow::budget::Amounts;
-use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};
+use crate::rpc::v1::{EngineVolume, FileInfo, FoundContainer, RemovableReply, RemovableRequest};
 
 /// Why an operation of a runtime failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +44,9 @@ pub enum RuntimeError {
     /// A host port that the scheduler chose is in use; another one may work.
     #[error("port {0} is already in use on this host")]
     PortInUse(u16),
+    /// The task can't start yet because of a volume, which is not its fault.
+    #[error("{1}")]
+    VolumeNotReady(ReportKind, String),
     /// The request is not allowed or not valid.
     #[error("{0}")]
     Refused(String),
@@ -279,6 +283,16 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
     /// The health check that the image of a container declares.
     fn image_check<'a>(&'a self, _handle: &'a str) -> RuntimeFuture<'a, Option<HealthCheck>> {
         Box::pin(async { Ok(None) })
+    }
+
+    /// The volume with this name, if it exists; all if that is empty. Sizes can take seconds.
+    fn volumes<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        _name: &'a str,
+        _sizes: bool,
+    ) -> RuntimeFuture<'a, Vec<EngineVolume>> {
+        Box::pin(async { Ok(Vec::new()) })
     }
 
     /// The owner's anonymous volumes, and if the disk is too full, the images that it has pulled.

@@ -1,5 +1,5 @@
-//! The directories of tasks: a sandbox with the files that a task fetches, the scratch directories of
-//! an allocation, and the named volumes of processes.
+//! The directories of tasks: a sandbox with the files that a task fetches, and the scratch directories
+//! of an allocation.
 //!
 //! A sandbox is filled while no task can see it, and is then mounted in a container, or becomes the
 //! working directory of a process. Start at [`Sandboxes::prepare`].
@@ -21,7 +21,7 @@ use tokio::task::spawn_blocking;
 use self::cache::FetchCache;
 use super::docker::credentials_in;
 use super::launch_spec::{LaunchSpec, TaskKey};
-use super::process::{remove_tree, size_of};
+use super::process::{ProcessVolumes, remove_tree, size_of};
 use super::runtime::RuntimeError;
 use super::volumes::checked_path;
 use crate::archive::fetched::Destination;
@@ -89,7 +89,7 @@ impl FetchContext<'_> {
 #[derive(Debug)]
 pub(super) struct Sandboxes {
     dir: PathBuf,
-    volumes: PathBuf,
+    volumes: ProcessVolumes,
     volume_roots: Vec<PathBuf>,
     cache: FetchCache,
     downloads: Semaphore,
@@ -105,7 +105,7 @@ fn fetch_error(fetch: &Fetch, why: impl std::fmt::Display) -> RuntimeError {
 }
 
 /// Creates a directory; missing parents can be traversed, but not listed.
-fn create_dir(dir: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn create_dir(dir: &Path, mode: u32) -> io::Result<()> {
     if !dir.exists() {
         fs::DirBuilder::new().recursive(true).mode(0o711).create(dir)?;
         fs::set_permissions(dir, Permissions::from_mode(mode))?;
@@ -118,7 +118,7 @@ impl Sandboxes {
         let data = fs::canonicalize(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
         Self {
             dir: data.join("sandboxes"),
-            volumes: data.join("volumes"),
+            volumes: ProcessVolumes::new(&data),
             volume_roots: config.volume_roots.clone(),
             cache: FetchCache::open(data.join("fetched"), config.fetch_cache_size),
             downloads: Semaphore::new(DOWNLOAD_CONCURRENCY),
@@ -279,8 +279,11 @@ impl Sandboxes {
         for volume in spec.volumes.iter().filter(|_| is_process) {
             let dir = match &volume.source {
                 VolumeSource::Named(name) => {
-                    let dir = self.volumes.join(name);
-                    create_dir(&dir, 0o700).map_err(failed)?;
+                    // One that has to exist is never created.
+                    if !order.expected_volumes.contains_key(name) {
+                        self.volumes.create(name, &order.job.project).map_err(failed)?;
+                    }
+                    let dir = self.volumes.path(name);
                     order.sandbox.volumes.push(dir.clone());
                     dir
                 }

@@ -6,16 +6,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use super::docker::VolumeOperation;
-use super::engine_access::EngineAccess;
+use super::engine_access::{EngineAccess, VolumeAccess};
+use super::event::Event;
 use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
+use crate::model::validate::is_volume_name;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
 
@@ -25,25 +27,60 @@ impl AgentSession {
         request: VolumeRequest,
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
+        let unknown = || SessionFailure("refused", "unknown volume operation".to_owned());
+        let action = VolumeAction::try_from(request.action).map_err(|_| unknown())?;
+        if !request.name.is_empty() && !is_volume_name(&request.name) {
+            return Err(SessionFailure("refused", "not a valid name of a volume".to_owned()));
+        }
+        if action == VolumeAction::List {
+            return self.list_volumes(&request).await;
+        }
+        if request.process {
+            return self.process_volume(action, request, incoming).await;
+        }
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
-        let VolumeRequest { action, name, project, sizes, live } = request;
+        let VolumeRequest { name, project, live, .. } = request;
         let (output, clock) = (self.output.clone(), self.clock.clone());
         let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
-        match VolumeAction::try_from(action) {
-            Ok(VolumeAction::List) => {
-                let volumes = operation.list(sizes).await?;
-                self.send(Frame::Volumes(EngineVolumes { volumes })).await
-            }
-            Ok(VolumeAction::Remove) => {
-                Ok(detached(async move { operation.remove().await }).await?)
-            }
-            Ok(VolumeAction::Save) => tokio::select! {
+        match action {
+            VolumeAction::Remove => Ok(detached(async move { operation.remove().await }).await?),
+            VolumeAction::Save => tokio::select! {
                 saved = self.save(operation, live) => saved,
                 _ = incoming.message() => Err(disconnected()),
             },
-            Ok(VolumeAction::Restore) => self.restore(operation, &config.data_dir, incoming).await,
-            Err(_) => Err(SessionFailure("refused", "unknown volume operation".to_owned())),
+            VolumeAction::Restore => self.restore(operation, &config.data_dir, incoming).await,
+            VolumeAction::List => Err(unknown()),
         }
+    }
+
+    pub(super) async fn volume_access(&self) -> Result<VolumeAccess, SessionFailure> {
+        self.wait_until_caught_up().await;
+        let (reply, answer) = oneshot::channel();
+        let _ = self.events.send(Event::Volumes { reply }).await;
+        let unavailable =
+            || SessionFailure("unreachable", "the agent is starting or stopping".to_owned());
+        answer.await.ok().flatten().ok_or_else(unavailable)
+    }
+
+    /// Fails unless the list is complete.
+    async fn list_volumes(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {
+        let access = self.volume_access().await?;
+        if !request.process && !access.runtimes.contains_key("docker") {
+            return Err(SessionFailure(
+                "unreachable",
+                "the Docker engine does not answer".to_owned(),
+            ));
+        }
+        let mut volumes = Vec::new();
+        for (_, runtime) in
+            access.runtimes.iter().filter(|(name, _)| !request.process || **name == "process")
+        {
+            volumes.extend(runtime.volumes(&access.owner, &request.name, request.sizes).await?);
+        }
+        for volume in volumes.iter_mut().filter(|volume| volume.process) {
+            volume.mounted = access.processes.iter().any(|(_, name)| *name == volume.name);
+        }
+        self.send(Frame::Volumes(EngineVolumes { volumes })).await
     }
 
     async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), SessionFailure> {
@@ -63,6 +100,21 @@ impl AgentSession {
         Ok(saving.await?)
     }
 
+    /// Asks for the file of a restore, and verifies it.
+    pub(super) async fn receive_volume(
+        &self,
+        directory: &Path,
+        incoming: &mut Streaming<SessionFrame>,
+    ) -> Result<File, SessionFailure> {
+        self.send(Frame::Opened(Opened {})).await?;
+        receive(directory, incoming).await.map_err(|error| {
+            SessionFailure(
+                "refused",
+                format!("can't accept the file: {error}; nothing was changed"),
+            )
+        })
+    }
+
     async fn restore(
         &self,
         operation: VolumeOperation,
@@ -72,13 +124,7 @@ impl AgentSession {
         let permit = ContainerPermit::acquire(&operation.project)?;
         operation.check_engine().await?;
         operation.check_unused().await?;
-        self.send(Frame::Opened(Opened {})).await?;
-        let file = receive(directory, incoming).await.map_err(|error| {
-            SessionFailure(
-                "refused",
-                format!("can't accept the file: {error}; nothing was changed"),
-            )
-        })?;
+        let file = self.receive_volume(directory, incoming).await?;
         let cancel = CancellationToken::new();
         let _cancel = cancel.clone().drop_guard();
         let restoring = detached(async move {

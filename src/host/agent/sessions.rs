@@ -55,7 +55,7 @@ impl From<RuntimeError> for SessionFailure {
         let code = match error {
             RuntimeError::NotFound(_) | RuntimeError::ImageMissing(_) => "not_found",
             RuntimeError::Unavailable(_) => "unreachable",
-            RuntimeError::Refused(_) => "refused",
+            RuntimeError::Refused(_) | RuntimeError::VolumeNotReady(..) => "refused",
             RuntimeError::Failed(_) | RuntimeError::PortInUse(_) | RuntimeError::Cancelled => {
                 "failed"
             }
@@ -120,7 +120,7 @@ pub(super) async fn run(
 #[derive(Clone)]
 pub(super) struct AgentSession {
     frames: mpsc::Sender<SessionFrame>,
-    events: mpsc::Sender<Event>,
+    pub(super) events: mpsc::Sender<Event>,
     pub(super) clock: SharedClock,
     pub(super) output: Option<TaskLogStore>,
     pub(super) network: ClusterNetwork,
@@ -243,7 +243,7 @@ impl AgentSession {
 
     /// Waits until an agent that has just started has found its tasks. Until then, a running task
     /// may seem to have no output.
-    async fn wait_until_caught_up(&self) {
+    pub(super) async fn wait_until_caught_up(&self) {
         loop {
             let (reply, answer) = oneshot::channel();
             let _ = self.events.send(Event::CatchingUp { reply }).await;

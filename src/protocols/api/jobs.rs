@@ -18,6 +18,7 @@ use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathPara
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jobfile::writer;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
 use crate::query::{graph, job};
@@ -184,7 +185,16 @@ pub(super) async fn scale_job(
         }
         None => Command::ScaleJob { job: job.clone(), replicas: ask.replicas },
     };
-    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
+    // Afterwards, the new replicas may have their copies already.
+    let state = context.consensus.views().borrow().state.clone();
+    let known = state.job(&job).filter(|known| known.spec().has_local_data());
+    let warnings = known.map(|known| {
+        let kind = JobKind::Service { replicas: ask.replicas };
+        crate::query::volume::warnings(&state, &JobSpec { kind, ..(**known.spec()).clone() })
+    });
+    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
+    reply.warnings = warnings.unwrap_or_default();
+    Ok(reply)
 }
 
 /// Resumes the autoscaling of a pinned service.
@@ -233,5 +243,5 @@ pub(super) fn job_changed_reply(
     };
     let JobId { project, name } = job;
     let (project, job) = (project.to_string(), name.to_string());
-    Ok(axum::Json(JobChanged { project, job, version, changed }))
+    Ok(axum::Json(JobChanged { project, job, version, changed, warnings: Vec::new() }))
 }

@@ -145,7 +145,7 @@ fn replica(
     index: Option<u32>,
 ) -> Result<Allocation, Problem> {
     let (spec, group_node) = (job.spec(), state.group_node(id, job.spec()));
-    let home = |index: u32| job.homes.get(&index).filter(|_| spec.has_local_data()).or(group_node);
+    let home = |index: u32| state.data_node(id, spec, index).map(|home| home.or(group_node));
     let is_current = |alloc: &Allocation| alloc.job == *id && job.runs_current(alloc.version);
     let index_of = |alloc: &Allocation| if alloc.job == *id { alloc.index } else { 0 };
     let group = spec.placement.together.iter().flat_map(|name| state.group(&id.project, name));
@@ -154,7 +154,7 @@ fn replica(
         let (node, own) = (state.node(&alloc.node)?, index_of(alloc));
         let is_live = is_current(alloc) && !alloc.ended();
         let is_suitable = || {
-            home(own).is_none_or(|home| *home == alloc.node)
+            home(own).is_ok_and(|home| home.is_none_or(|home| *home == alloc.node))
                 && refusal_when_empty(state, spec, node).is_none()
         };
         let is_running = is_live && alloc.status == AllocStatus::Running;
@@ -189,6 +189,10 @@ fn replica(
     if alloc.ended() {
         alloc.grant.isolated_as =
             state.projects().get(&id.project).and_then(|one| one.isolated_as());
+    }
+    if alloc.ended() {
+        alloc.grant.volumes =
+            state.volume_grants(id, spec, alloc.index, &alloc.node).unwrap_or_default().into();
     }
     Ok(alloc)
 }

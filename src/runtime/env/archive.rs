@@ -12,6 +12,7 @@ pub mod fetched;
 pub mod index;
 pub mod pattern;
 pub mod volume;
+pub mod volume_directory;
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};

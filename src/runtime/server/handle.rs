@@ -31,6 +31,7 @@ use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
 use crate::topics::Broker;
+use crate::volumes::VolumeListings;
 
 /// The handle of this module; clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -128,7 +129,10 @@ pub fn start(
     let service = AgentsServer::new(AgentService { inner: inner.clone() })
         .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(USAGE_BYTES_MAX);
-    (ServerHandle { inner }, service)
+    let consensus = inner.consensus.clone();
+    let handle = ServerHandle { inner };
+    handle.supervisor().spawn(VolumeListings { consensus, agents: handle.clone() });
+    (handle, service)
 }
 
 impl ServerHandle {

@@ -42,6 +42,7 @@ mod sources;
 mod tests;
 pub mod topics;
 mod traces;
+mod volumes;
 
 pub use self::access::admission::AdmissionService;
 pub use self::agents::images::look_up_image;
@@ -64,3 +65,4 @@ pub use self::runs::webhooks::Webhooks;
 pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
+pub use self::volumes::found_volume;

@@ -198,7 +198,7 @@ impl<'s> RowBuilder<'s> {
         let job = self.state.job(&entry.key.job)?;
         let index = entry.key.index;
         let explain_this = || explain_replica(self.state, job.spec(), index, None);
-        let own_home = job.spec().has_local_data() && job.homes.contains_key(&index);
+        let own_home = self.state.data_node(&entry.key.job, job.spec(), index) != Ok(None);
         let (shared, at_once) = self.explained.entry(entry.key.job.clone()).or_insert_with(|| {
             (explain(self.state, job.spec()), placeable_now(self.state, &entry.key.job, job))
         });

@@ -58,7 +58,7 @@ fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) 
 
 fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (bool, String) {
     let spec = job.spec_of(alloc.version);
-    if spec.has_local_data() {
+    if state.stays_with_data(&alloc.job, spec) {
         return (false, format!("stays: its data ({}) is on {}", volumes(spec), node.name));
     }
     let replacement = state.allocs_of(&alloc.job).find(|other| {

@@ -11,6 +11,7 @@ use crate::model::reason::Reason;
 use crate::model::source::SourceEvent;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
+use crate::model::volume::VolumeEvent;
 use crate::query::job::change_name;
 use crate::state::alerts::AlertEvent;
 use crate::state::{
@@ -113,6 +114,7 @@ fn is_failure(event: &Event) -> bool {
         | Event::AlertChanged { change: AlertEvent::Firing, .. }
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
+        | Event::VolumeChanged { change: VolumeEvent::Missing, .. }
         | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
         | Event::SourceChanged { change: SourceEvent::Failed | SourceEvent::Unreachable, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,

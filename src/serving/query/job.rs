@@ -314,7 +314,9 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         let blocked = unplaced.as_ref().and_then(Option::as_ref);
         crate::view::autoscale::status(policy, scaling, blocked.map(|why| why.message.as_str()))
     });
+    let (volumes, volume_warnings) = crate::volume::of_job(state, id, job);
     JobStatus {
+        volumes,
         row: row_of(now, id, job, &counts),
         sentence: match state.topic_problem(job.spec()).filter(|_| job.active()) {
             Some(why) => format!("{}; {why}", subject.sentence().trim_end_matches('.')),
@@ -349,6 +351,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         images: image::pinned(job, job.current().version),
         warnings: image::warnings(state, job)
             .into_iter()
+            .chain(volume_warnings)
             .chain(standby(state, id, job))
             .chain(incident::scrape_warning(state, id))
             .collect(),
@@ -527,10 +530,11 @@ fn blocked_by_data(state: &State, spec: &JobSpec) -> Option<(u32, PlacementExpla
     let job = state.job(&id).filter(|_| spec.has_local_data())?;
     let live: BTreeSet<u32> =
         state.allocs_of(&id).filter(|alloc| !alloc.ended()).map(|alloc| alloc.index).collect();
-    let missing = job.homes.keys().filter(|index| **index < job.replicas());
+    let missing =
+        (0..job.replicas()).filter(|index| state.data_node(&id, spec, *index) != Ok(None));
     missing
         .filter(|index| !live.contains(index))
-        .map(|index| (*index, explain_replica(state, spec, *index, None)))
+        .map(|index| (index, explain_replica(state, spec, index, None)))
         .find(|(_, explanation)| explanation.fits.is_empty())
 }
 

@@ -34,6 +34,7 @@ pub mod incident;
 pub mod logs;
 pub mod measurements;
 pub mod network_warnings;
+pub mod volume;
 pub mod volume_warnings;
 pub mod node;
 pub mod ownership;

@@ -48,6 +48,8 @@ enum ReplicaProblem {
     ProjectInactive(String),
     /// The only node with its data can't take it now.
     DataNodeUnavailable(String),
+    /// Its volume is gone, in use, or has several copies.
+    Volume(String),
     /// No node could take it, not even an empty one.
     NeverFits(String),
     /// It fails before it runs.
@@ -69,6 +71,7 @@ impl ReplicaProblem {
             | Self::Quota(text)
             | Self::ProjectInactive(text)
             | Self::DataNodeUnavailable(text)
+            | Self::Volume(text)
             | Self::NeverFits(text)
             | Self::CannotStart(text)
             | Self::CrashLoop(text)
@@ -88,6 +91,7 @@ impl ReplicaProblem {
             Self::Quota(_) => "is waiting for quota",
             Self::ProjectInactive(_) => "is waiting for its project",
             Self::DataNodeUnavailable(_) => "is waiting for the node with its data",
+            Self::Volume(_) => "is waiting for its volume",
             Self::NeverFits(_) => "can't run on any node",
             Self::CannotStart(_) => "fails to start",
             Self::CrashLoop(_) => "is in a crash loop",
@@ -398,6 +402,9 @@ impl SummaryInput<'_> {
             }
             Some(NodeRefusal::Project(why)) => {
                 return Some(ReplicaProblem::Quota(format!("{name}.{first}: {why}")));
+            }
+            Some(NodeRefusal::Volume(wait)) => {
+                return Some(ReplicaProblem::Volume(format!("{name}.{first}: {wait}")));
             }
             Some(refusal) if refusal.applies_to_all_nodes() => {
                 return Some(ReplicaProblem::Unplaced(format!("{name}.{first}: {refusal}")));

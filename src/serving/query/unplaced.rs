@@ -31,6 +31,9 @@ pub(crate) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<Stri
 /// Why a job's replicas are not placed.
 pub(crate) fn why_waiting(state: &State, now: Timestamp, job: &Job) -> String {
     let fits = || !explain(state, job.spec()).fits.is_empty();
+    if let Some(wait) = state.volume_waits(&job.spec().id(), job).first() {
+        return waits_for(state, job).unwrap_or_else(|| wait.to_string());
+    }
     let placing = || held_back(state, now, job).unwrap_or_else(|| "about to be placed".to_owned());
     waits_for(state, job)
         .or_else(|| fits().then(placing))
@@ -89,6 +92,7 @@ pub(crate) fn port_owner(state: &State, refusals: &NodeRefusals) -> String {
 fn describe_refusal(state: &State, spec: &JobSpec, refusal: &NodeRefusal) -> Option<String> {
     let needs = spec.reserved();
     match refusal {
+        NodeRefusal::Volume(wait) => Some(wait.to_string()),
         NodeRefusal::Constraint { .. } => {
             // If a node meets all of `require`, another rule is the reason.
             let meets = |node: &Node| spec.placement.require.iter().all(|rule| rule.holds(node));

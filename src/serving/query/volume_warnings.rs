@@ -12,6 +12,7 @@ const WARNINGS_SHOWN: usize = 10;
 
 pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let all = respelled_volume(state, spec).into_iter().chain(artifacts_in_memory(spec));
+    let all = all.chain(crate::volume::warnings(state, spec));
     all.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())).collect()
 }
 

@@ -179,6 +179,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "DELETE /v1/secrets/{name}",
             "DELETE /v1/variables/{path}",
             "DELETE /v1/volumes/{name}",
+            "POST /v1/volumes/{name}/reset",
             "POST /v1/config/rollback/{path}",
             "POST /v1/jobs",
             "POST /v1/jobs/{name}/adopt",

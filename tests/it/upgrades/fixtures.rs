@@ -289,6 +289,22 @@ fn remove_ephemerals(znodes: &mut Vec<Value>) {
     }
 }
 
+/// Leaves out how far a job runs. One with a volume waits until the nodes have listed theirs.
+fn forget_progress(seen: &mut Value, job: &str) {
+    let is_own = seen["job"] == job;
+    match seen {
+        Value::Object(fields) => {
+            let counts = ["running", "healthy", "up_to_date", "progress"];
+            for field in ["state", "ready", "message"].iter().chain(&counts).filter(|_| is_own) {
+                fields.remove(*field);
+            }
+            fields.values_mut().for_each(|value| forget_progress(value, job));
+        }
+        Value::Array(items) => items.iter_mut().for_each(|value| forget_progress(value, job)),
+        _ => {}
+    }
+}
+
 #[test]
 fn the_backup_of_every_release_is_restored() {
     for (path, manifest) in releases() {
@@ -312,6 +328,7 @@ fn the_backup_of_every_release_is_restored() {
         // A framework counts as connected until the leader misses it.
         let jobs = expected["jobs"].as_array_mut().unwrap().iter_mut();
         jobs.filter(|job| job["job"] == "etl").for_each(|job| forget(job, &["state"]));
+        forget_progress(&mut expected, "keeper");
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);
         cluster.restart(&manifest.server);
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);

@@ -7,4 +7,5 @@ mod make;
 mod program;
 mod rows;
 mod rolling;
+mod volumes;
 mod seen;

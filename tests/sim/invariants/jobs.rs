@@ -65,6 +65,7 @@ impl JobHistory {
         capacity::check(index, now);
         budgets::check(index, now);
         crate::autoscale::observe(now);
+        crate::volumes::observe(now);
         crate::framework::observe(index, now);
         self.last = Some((index, now.clone()));
     }

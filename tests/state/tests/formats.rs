@@ -42,6 +42,7 @@ use crate::model::role::{CustomRole, RoleBinding};
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::topic::Settlement;
 use crate::model::variable::Layer;
+use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::work::WorkMeter;
 use crate::state::access::AccessChange;
 use crate::state::alerts::AlertChange;
@@ -66,6 +67,7 @@ use crate::state::secrets::{Resealed, SecretChange};
 use crate::state::sources::{PreviewStep, SourceAction, SyncStep, WriteAction};
 use crate::state::topics::{TopicChange, TopicOp};
 use crate::state::variables::{VariableChange, VariableEdit};
+use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
 use crate::state::znodes::{ZkExisting, ZkImportStep};
 
 type WriteLog = fn(&mut Log);
@@ -106,7 +108,32 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 
 /// One example of each variant that was added after the last released format.
 pub(super) fn later_commands() -> Vec<Command> {
-    Vec::new()
+    let id = VolumeId { name: "data".into(), is_process: false };
+    let copy = CopyId { node: "n1".parse().unwrap(), number: 0 };
+    let node = copy.node.clone();
+    let volume = FoundVolume {
+        id: id.clone(),
+        number: 0,
+        project: Default::default(),
+        identity: VolumeIdentity::assigned("1"),
+        size: Some(1),
+        has_driver: false,
+    };
+    let listing = VolumeListing {
+        node: node.clone(),
+        agent_id: 1,
+        since: 0,
+        has_containers: true,
+        has_processes: true,
+        volumes: vec![volume.clone()],
+    };
+    let changes = [
+        VolumeChange::Listed(listing),
+        VolumeChange::Restored { node, volume },
+        VolumeChange::Removed { id: id.clone(), copy: copy.clone() },
+        VolumeChange::Reset { id, copies: vec![copy] },
+    ];
+    changes.map(Command::from).into()
 }
 
 #[test]
@@ -185,6 +212,7 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<TopicChange>(),
         variants_of::<TopicOp>(),
         variants_of::<Settlement>(),
+        variants_of::<VolumeChange>(),
     ];
     let missing: Vec<_> = all.iter().flatten().filter(|name| !found.contains(*name)).collect();
     assert!(
@@ -216,6 +244,7 @@ fn variant<T: Debug>(value: &T) -> String {
 fn variants_in(command: &Command) -> Vec<String> {
     let mut all = vec![variant(command)];
     match command {
+        Command::ChangeVolumes(change) => all.push(variant(&**change)),
         Command::ChangeAccess(change) => all.push(variant(&**change)),
         Command::ChangeCertificates(change) => all.push(variant(&**change)),
         Command::ChangeRuns(change) => {

@@ -191,6 +191,7 @@ fn options_are_read_back_and_need_format_2() {
                 external: true,
                 driver: Some("local".into()),
                 driver_opts: [("type".into(), "nfs".into())].into(),
+                ..MountOptions::default()
             },
         )]
         .into(),

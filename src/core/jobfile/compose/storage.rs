@@ -187,6 +187,17 @@ fn named(
     }
     let known = external.or_else(given).unwrap_or_else(own);
     volume.text("source", item.at(), known);
+    // An extension may hold anything, and was ignored by earlier releases.
+    if let Some(extension) =
+        fields.get("x-orch").filter(|item| matches!(item.node.value, Value::Map(_)))
+    {
+        for (key, _, item) in extension.fields(report, "a map").iter().flat_map(Fields::each) {
+            match key {
+                "disposable" | "per_replica" | "writers" => volume.copy(key, Some(item)),
+                _ => notes.add("", format!("x-orch.{key} of a volume has no effect")),
+            }
+        }
+    }
     engine.copy("driver", fields.get("driver"));
     if let Some(options) = fields.get("driver_opts") {
         let mut options = options.node.clone();

@@ -39,6 +39,8 @@ pub const PORTS_MAX: usize = 2048;
 pub const PORT_ADDRESSES_MAX: usize = 8;
 /// Volumes of one task.
 pub const VOLUMES_MAX: usize = 64;
+/// Jobs of which a volume remembers the copies; beyond that, it forgets those that are purged.
+pub const VOLUME_JOBS_KEPT: usize = 64;
 /// Environment variables of a task, or labels.
 pub const MAP_ENTRIES_MAX: usize = 512;
 /// Bytes of the name of an environment variable or label.

@@ -6,6 +6,7 @@ use super::backlog::Backlog;
 use super::shape::demand;
 use crate::model::name::JobId;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::volume::VolumeEvent;
 use crate::state::{AllocChange, Event, JobChange, NodeChange, PlanEvent, State};
 
 /// From this number of a job's allocations, or of nodes, their changes are coalesced.
@@ -121,6 +122,11 @@ impl DirtySet {
                 | Event::ProjectChanged { .. }
                 | Event::Restored
                 | Event::TimeSet { .. } => return None,
+                // A replica may wait for a volume, or for the end of a sync that may orphan its writer.
+                Event::VolumeChanged { change, .. } if *change != VolumeEvent::Missing => {
+                    advance(&mut self.sweep_at, now);
+                }
+                Event::SourceChanged { .. } if !state.volumes().is_empty() => rules_changed = true,
                 Event::VariableChanged { .. }
                 | Event::AnomalyChanged { .. }
                 | crate::state::row_event!()

@@ -87,17 +87,23 @@ impl<'s> PoolPlanner<'s> {
         self.status.stopping.insert(node.clone(), request);
     }
 
-    /// A job with volumes on a node. Those of system jobs belong to the node, and end with it.
-    fn data_on(&self, node: &NodeName) -> Option<&'s JobId> {
+    /// Whose data is on a node. That of system jobs belongs to the node, and ends with it.
+    fn data_on(&self, node: &NodeName) -> Option<String> {
         let state = self.state;
-        self.data.get(node).copied().or_else(|| {
+        let job = self.data.get(node).copied().or_else(|| {
             let found = state.allocs_on(node).find(|alloc| {
                 (!alloc.ended() || alloc.began_at.is_some())
-                    && state.spec_of(alloc).is_some_and(|spec| spec.has_local_data())
+                    && state
+                        .spec_of(alloc)
+                        .is_some_and(|spec| state.stays_with_data(&alloc.job, spec))
                     && !is_system(state, &alloc.job)
             });
             found.map(|alloc| &alloc.job)
-        })
+        });
+        let is_awaited = state.volumes().awaited().contains(node);
+        job.map(JobId::to_string)
+            .or_else(|| state.volume_on(node).map(|id| format!("volume {}", id.name)))
+            .or_else(|| is_awaited.then(|| "volumes that it has not listed yet".to_owned()))
     }
 
     /// Ends the stops of nodes that are gone, which removes them: one at a time, to bound the work.

@@ -101,6 +101,10 @@ pub fn explain_replica(
         let refusals = NodeRefusals::only(NodeRefusal::Project(block));
         return PlacementExplanation { fits: Vec::new(), refusals, never };
     }
+    if let Some(wait) = request.volume_wait(state) {
+        let refusals = NodeRefusals::only(NodeRefusal::Volume(wait.into()));
+        return PlacementExplanation { fits: Vec::new(), refusals, never: false };
+    }
     let refusal = |at: NodeIndex, used: &NodeUse| {
         static_job_refusal(state, spec, &nodes[at])
             .or_else(|| usage_refusal(&request, at, &nodes[at], used, &replica_spread))

@@ -56,6 +56,8 @@ pub(super) struct FleetJobView<'s> {
     pub(super) suitable: Arc<SuitableNodes>,
     pub(super) searches: NodeSearches,
     needs_address: bool,
+    /// The nodes with copies of its volumes that no replica has; a node once for each.
+    unused_copies: Vec<&'s NodeName>,
 }
 
 /// What the search for one replica leaves to the next. It relies on a node only getting worse for
@@ -145,6 +147,9 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         search: impl FnOnce(&mut Self, &mut FleetJobView<'s>) -> Option<T>,
     ) -> Option<T> {
+        if request.volume_wait(self.state).is_some() {
+            return None;
+        }
         let (mut job, left) = self.begin_search(request);
         let found = search(self, &mut job);
         self.end_search(request, job, left.filter(|_| found.is_none()));
@@ -214,6 +219,7 @@ impl<'s> Fleet<'s> {
                 suitable: self.view.suitable.get(self.state, nodes, request),
                 searches: NodeSearches::default(),
                 needs_address: request.spec.cluster_task().is_some(),
+                unused_copies: self.state.unused_copies(request.id, request.spec),
             })
         });
         job.spread.avoid_placed(&self.avoided);
@@ -240,13 +246,17 @@ impl<'s> Fleet<'s> {
         }
         let wishes =
             [request.move_target(), request.volume_node(self.state), request.prepared.chosen];
-        wishes.into_iter().flatten().find_map(accepts).or_else(|| self.best_node(job, request))
+        let mut wishes = job.unused_copies.iter().copied().chain(wishes.into_iter().flatten());
+        wishes.find_map(accepts).or_else(|| self.best_node(job, request))
     }
 
     /// Why no node takes a replica.
     pub(crate) fn refusals(&mut self, request: &PlacementRequest<'s>) -> NodeRefusals {
         if let Some(block) = self.accounts.placement_block(request) {
             return NodeRefusals::only(NodeRefusal::Project(block));
+        }
+        if let Some(wait) = request.volume_wait(self.state) {
+            return NodeRefusals::only(NodeRefusal::Volume(wait.into()));
         }
         let (job, left) = self.begin_search(request);
         let why = |name: &NodeName| {
@@ -329,6 +339,9 @@ impl<'s> Fleet<'s> {
             .filter(|gpus| taken.gpus.fits(gpus, size))
             .unwrap_or_else(|| tightest_devices(node.resources.gpu, &taken.gpus, size));
         let node = node.name.clone();
+        if let Some(taken) = job.unused_copies.iter().position(|other| **other == node) {
+            job.unused_copies.remove(taken);
+        }
         self.change_use(at, |used| add_replica(request, &ports, &gpus, used));
         if let Some(later) = self.projected.get_mut(&at) {
             add_replica(request, &ports, &gpus, later);

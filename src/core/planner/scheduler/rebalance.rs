@@ -132,7 +132,7 @@ fn is_movable(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
     };
     job.active()
         && service
-        && !spec.has_local_data()
+        && !state.stays_with_data(id, spec)
         && job.volume_nodes.is_empty()
         && spec.placement.together.is_none()
         && !spec.placement.limits_values()

@@ -16,6 +16,7 @@ use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::resources::{ResourceKind, Resources};
 use crate::model::time::Timestamp;
 use crate::state::projects::{NodeExclusion, PlacementBlock};
+use crate::state::volumes::VolumeWait;
 use crate::state::{NodeUse, State};
 
 /// Why a node can't take a replica.
@@ -84,6 +85,8 @@ pub enum NodeRefusal {
         /// Why it can't; none if it is not in the cluster.
         why: Option<Box<NodeRefusal>>,
     },
+    /// The replica may run nowhere because of a volume.
+    Volume(Box<VolumeWait>),
     /// Allocations that are stopping on this node free enough capacity.
     BeingFreed { node: NodeName },
     /// The job has waited for long: capacity that is freed on this node is reserved for it.
@@ -129,6 +132,7 @@ impl NodeRefusal {
             Self::Probation { .. } => "probation",
             Self::Leaving => "leaving",
             Self::Data { .. } => "data",
+            Self::Volume(wait) => wait.code(),
             Self::BeingFreed { .. } => "being_freed",
             Self::ReservedForJob { .. } => "kept",
             Self::ProjectConstraint { .. } | Self::Reserved { .. } => "project_nodes",
@@ -164,6 +168,7 @@ impl NodeRefusal {
         matches!(
             self,
             Self::Data { .. }
+                | Self::Volume(_)
                 | Self::BeingFreed { .. }
                 | Self::ReservedForJob { .. }
                 | Self::Gang { .. }
@@ -196,6 +201,7 @@ impl NodeRefusal {
             Self::GroupElsewhere { node, .. } => format!("is not {node}, where its group runs"),
             Self::HasReplica
             | Self::Data { .. }
+            | Self::Volume(_)
             | Self::BeingFreed { .. }
             | Self::ReservedForJob { .. }
             | Self::Gang { .. }
@@ -233,6 +239,7 @@ impl fmt::Display for NodeRefusal {
             Self::Data { node, why } => {
                 write!(f, "its data is on {}", Self::describe_node(node, why.as_deref()))
             }
+            Self::Volume(wait) => write!(f, "{wait}"),
             Self::BeingFreed { node } => write!(f, "waiting for capacity to be freed on {node}"),
             Self::ReservedForJob { node } => {
                 write!(f, "waiting for runs to end on {node}, which is kept for it")

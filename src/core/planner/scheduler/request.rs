@@ -1,10 +1,11 @@
 //! A replica to place, and what its previous allocation means for the choice of a node.
 
 use crate::model::allocation::{AllocStatus, Allocation, Desired, Move};
-use crate::model::job::{JobKind, JobSpec};
+use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::state::State;
+use crate::state::volumes::VolumeWait;
 
 /// A replica to place.
 #[derive(Debug, Clone)]
@@ -94,10 +95,12 @@ impl<'s> PlacementRequest<'s> {
 
     /// The node with its data, which is the only possible one.
     pub(crate) fn home(&self, state: &'s State) -> Option<&'s NodeName> {
-        if !self.spec.has_local_data() || self.spec.kind == JobKind::System {
-            return None;
-        }
-        state.job(self.id)?.homes.get(&self.index)
+        state.data_node(self.id, self.spec, self.index).ok().flatten()
+    }
+
+    /// Why it may run nowhere because of a volume.
+    pub(crate) fn volume_wait(&self, state: &State) -> Option<VolumeWait> {
+        state.data_node(self.id, self.spec, self.index).err()
     }
 
     /// The node with its anonymous volumes, which is chosen whenever it can take the replica.
@@ -118,7 +121,8 @@ impl<'s> PlacementRequest<'s> {
         let placement = &self.spec.placement;
         let is_limited = placement.max_per_node.is_some() || placement.limits_values();
         let successor = self.replaced().is_some() && is_limited;
-        let anywhere = self.node.is_none() && self.home(state).is_none();
+        let anywhere =
+            self.node.is_none() && state.data_node(self.id, self.spec, self.index) == Ok(None);
         anywhere && self.avoid().is_none() && !successor
     }
 }

@@ -108,12 +108,15 @@ impl<'s> ReplicaSpread<'s> {
         let group_node = state.group_node(job, spec).cloned();
         let group = placement.together.as_ref().filter(|_| group_node.is_none());
         let group = group.into_iter().flat_map(|group| state.group(&job.project, group));
-        let homed =
+        let grouped =
             state.job(job).filter(|_| placement.together.is_some() && spec.has_local_data());
+        let indices = grouped.into_iter().flat_map(|own| 0..own.replicas());
+        let homed =
+            indices.filter(|index| matches!(state.data_node(job, spec, *index), Ok(Some(_))));
         let mut replica_spread = Self {
             spec,
             size: spec.reserved(),
-            homed: homed.into_iter().flat_map(|job| job.homes.keys()).copied().collect(),
+            homed: homed.collect(),
             group: group.map(|(_, job)| job.spec().clone()).collect(),
             group_node,
             avoided: avoided.collect(),

@@ -177,8 +177,7 @@ impl ApplyContext<'_> {
         }
         let version = job.version(row.version)?;
         let spec = &version.spec;
-        let has_home = spec.has_local_data() && spec.kind != JobKind::System;
-        let home = job.homes.get(&row.index).filter(|_| has_home);
+        let home = self.state.data_node(&row.job, spec, row.index).ok()?;
         if home.is_some_and(|home| *home != row.node) {
             return None;
         }
@@ -241,6 +240,7 @@ impl ApplyContext<'_> {
         let id = AllocId(self.state.next_alloc);
         let address = self.state.networks.lease(spec, &row.node, id);
         self.work.add_each(usize::from(address.is_some()), cost::JOB);
+        let volumes = self.reserve_volumes(&row.job, spec, row.index, &row.node).into();
         Allocation {
             id,
             job: row.job.clone(),
@@ -252,8 +252,9 @@ impl ApplyContext<'_> {
                 gpus: row.gpus.into(),
                 generation: self.stamp.index,
                 isolated_as: self.state.isolated_as(&row.job),
-                purged_up_to: self.state.purged_up_to(&row.job),
+                purged_up_to: self.state.purged_up_to(&row.job).into(),
                 address,
+                volumes,
                 ..Grant::default()
             },
             reserved,
@@ -290,6 +291,7 @@ impl ApplyContext<'_> {
         self.work
             .add_each(on_node.map_or(0, ChunkSet::len) + in_group.sum::<usize>(), cost::LOOKUP);
         self.work.add_each(spec.tasks.iter().map(|task| 1 + task.volumes.len()).sum(), cost::SCAN);
+        self.count_volumes(spec, node);
         let rules = state.projects.get(&id.project).map(|project| project.settings.nodes.len());
         self.work.add_each(rules.unwrap_or(0), cost::LOOKUP);
     }

@@ -113,6 +113,7 @@ impl ApplyContext<'_> {
             spec.iter().for_each(|spec| self.record_volume_node(&alloc, spec));
         }
         spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
+        spec.iter().for_each(|spec| self.record_mounts(&before, &alloc, spec));
         self.record_exits(&before, &alloc);
         let has_outcome = status.ended() || alloc.grant.attempt.is_some();
         self.state.put_alloc(alloc);

@@ -24,6 +24,7 @@ impl ApplyContext<'_> {
                 change.work.add(cost::JOB);
                 job.homes.remove(&alloc.index);
                 change.state.put_job(alloc.job.clone(), Arc::new(job));
+                change.wipe_volumes(&alloc);
             }
         });
     }
@@ -55,6 +56,7 @@ impl ApplyContext<'_> {
         self.count_allocs_of(id);
         let now = |index: u32| swapped.get(&index).copied().unwrap_or(index);
         job.homes = job.homes.into_iter().map(|(index, node)| (now(index), node)).collect();
+        self.renumber_volumes(id, &job.spec().clone(), &now);
         self.state.put_job(id.clone(), Arc::new(job));
         let moved = self.state.allocs_of(id).filter(|alloc| swapped.contains_key(&alloc.index));
         for known in moved.cloned().collect::<Vec<_>>() {

@@ -16,6 +16,7 @@ use crate::model::job::{JobKind, JobSpec, TaskRuntime};
 use crate::model::project::{ISOLATED_VOLUME, ProjectSettings};
 use crate::model::quota::Measure;
 use crate::model::variable::Layer;
+use crate::model::volume::FURTHER_COPY;
 use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::{Step, Trigger, TriggerEvent};
 use crate::state::apply::ApplyContext;
@@ -111,6 +112,13 @@ impl State {
         if let Some(name) = spec.named_volumes().find(|name| name.starts_with(ISOLATED_VOLUME)) {
             let id = spec.id();
             let message = format!("job {id}: volume {name} is of an isolated project; rename it");
+            return Err(Rejected::new(RejectedCode::Invalid, message));
+        }
+        if let Some(name) = spec.named_volumes().find(|name| name.starts_with(FURTHER_COPY))
+            && self.format() >= crate::state::format::FOURTH
+        {
+            let message =
+                format!("job {}: volume {name} is the copy of a replica; rename it", spec.id());
             return Err(Rejected::new(RejectedCode::Invalid, message));
         }
         self.check_names(&spec, meter)?;

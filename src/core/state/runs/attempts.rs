@@ -76,6 +76,12 @@ impl ApplyContext<'_> {
             return None;
         }
         self.count_placement(&row.job, &task.spec, &row.node);
+        let home = self.state.data_node(&row.job, &task.spec, row.index).ok()?;
+        if home.is_some_and(|home| *home != row.node)
+            && self.state.format() >= crate::state::format::FOURTH
+        {
+            return None;
+        }
         let (reserved, reserved_ports, ports) =
             self.state.fits_on(&node, sized.as_ref().unwrap_or(&task.spec), &row)?;
         let mut run = self.load_run(&id)?;
@@ -134,6 +140,7 @@ impl ApplyContext<'_> {
         self.state.next_alloc += 1;
         let alloc = AllocId(self.state.next_alloc);
         let address = self.state.networks.lease(&task.spec, &row.node, alloc);
+        let volumes = self.reserve_volumes(&row.job, &spec, row.index, &row.node).into();
         self.state.put_alloc(Allocation {
             id: alloc,
             job: row.job.clone(),
@@ -146,6 +153,7 @@ impl ApplyContext<'_> {
                 generation: self.stamp.index,
                 attempt: Some(Arc::new(attempt)),
                 address,
+                volumes,
                 isolated_as: self.state.isolated_as(&row.job),
                 images: self.state.choices_with_pins(
                     &run.steps[usize::from(step)].images,

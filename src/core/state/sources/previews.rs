@@ -149,7 +149,10 @@ impl ApplyContext<'_> {
                 self.put_source(id, &mut source, &Arc::new(new))?;
             }
             (PreviewStep::End, Some(origin)) if self.state.preview_is_over(origin, now) => {
-                return self.change_project(&id.project, &ProjectChange::Delete { cascade: true });
+                let reply =
+                    self.change_project(&id.project, &ProjectChange::Delete { cascade: true })?;
+                self.release_volumes(&id.project);
+                return Ok(reply);
             }
             _ => return Err(superseded(id)),
         }

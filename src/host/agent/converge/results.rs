@@ -15,6 +15,9 @@ use crate::model::time::{Millis, Timestamp};
 /// Maximum number of restarts that are remembered per task. Internal.
 const RESTARTS_COUNTED_MAX: usize = 1000;
 
+/// Delay before the volumes of a task that waits for one are checked again.
+const VOLUME_RETRY_DELAY: Millis = Millis::from_secs(2);
+
 impl AllocReconciler {
     pub(super) fn task_event(&mut self, now: Timestamp, event: Event) {
         match event {
@@ -168,6 +171,13 @@ impl AllocReconciler {
                     if task.seen == ObservedState::Unknown {
                         task.seen = ObservedState::Absent;
                     }
+                });
+            }
+            Err(RuntimeError::VolumeNotReady(kind, text)) => {
+                self.update_task(key, |task, _| {
+                    task.state.phase = TaskPhase::Waiting;
+                    task.state.set_error(kind, text);
+                    task.next_start = now + VOLUME_RETRY_DELAY;
                 });
             }
             Err(error @ RuntimeError::PortInUse(_)) => self.on_port_in_use(now, key, &error),

@@ -10,7 +10,7 @@ use super::checks::ReportThrottles;
 use super::oom::CountedKills;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::ListedTask;
-use crate::model::allocation::{Assignment, CheckResult, Health, TaskPhase, TaskState};
+use crate::model::allocation::{Assignment, CheckResult, Health, ReportKind, TaskPhase, TaskState};
 use crate::model::job::{HealthCheck, Probe, TaskRuntime, TaskSpec};
 use crate::model::time::{Millis, Timestamp};
 
@@ -397,7 +397,11 @@ impl Task {
                 let reuse = handle.filter(|_| self.seen == ObservedState::Ended && !self.fresh);
                 self.called_off = false;
                 self.progress.clear();
-                self.state.phase = TaskPhase::Starting;
+                // A repeated check of a volume is not reported.
+                let kind = self.state.error_kind;
+                if !matches!(kind, Some(ReportKind::VolumeMissing | ReportKind::WaitingForJob)) {
+                    self.state.phase = TaskPhase::Starting;
+                }
                 (Op::Start, Action::Start { key, assignment: assignment.clone(), reuse })
             }
             _ => return None,

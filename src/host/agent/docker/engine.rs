@@ -38,7 +38,7 @@ use crate::model::image::Image;
 use crate::model::job::{HealthCheck, TaskSpec};
 use crate::model::time::Timestamp;
 use crate::network::dns::Dns;
-use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};
+use crate::rpc::v1::{EngineVolume, FileInfo, FoundContainer, RemovableReply, RemovableRequest};
 
 /// Exit code after SIGKILL.
 const KILLED: i32 = 137;
@@ -255,6 +255,15 @@ impl Runtime for Docker {
             Ok(list.into_iter().chain(self.warm.list(owner)).collect())
         }
         .boxed()
+    }
+
+    fn volumes<'a>(
+        &'a self,
+        owner: &'a TaskOwner,
+        name: &'a str,
+        sizes: bool,
+    ) -> RuntimeFuture<'a, Vec<EngineVolume>> {
+        self.list_volumes(owner, name, sizes).boxed()
     }
 
     fn watch<'a>(

@@ -34,4 +34,4 @@ mod warm;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, DockerSettings, EngineFacts};
-pub(super) use volumes::VolumeOperation;
+pub(super) use volumes::{ChannelWriter, VolumeOperation};

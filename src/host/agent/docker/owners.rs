@@ -8,10 +8,12 @@ use bollard::models::VolumeCreateRequest;
 use serde_json::Value;
 
 use super::client::Client as Engine;
-use super::engine::{LABEL_CLUSTER, LABEL_NODE, error};
+use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
 use super::reuse;
+use super::temporary::name_of;
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::runtime::RuntimeError;
+use crate::model::allocation::ReportKind;
 use crate::model::job::{MountOptions, VolumeSource};
 use crate::model::name::ProjectName;
 use crate::model::ownership::{ClusterName, NameKind};
@@ -20,12 +22,16 @@ pub(super) const LABEL_PROJECT: &str = "orch.project";
 /// The project whose job created a volume. It need not own the name, and gets no rights by this.
 pub(super) const LABEL_CREATOR: &str = "orch.creator";
 
+/// Distinguishes a volume from a later one of the same name.
+pub(super) const LABEL_IDENTITY: &str = "orch.volume";
+
 /// The labels by which a named volume is listed when its job is gone.
 pub(super) fn volume_labels(owner: &TaskOwner, project: &str) -> BTreeMap<String, String> {
     BTreeMap::from([
         (LABEL_CLUSTER.to_owned(), owner.cluster_label()),
         (LABEL_NODE.to_owned(), owner.node.to_string()),
         (LABEL_CREATOR.to_owned(), project.to_owned()),
+        (LABEL_IDENTITY.to_owned(), format!("{:016x}", crate::clock::random())),
     ])
 }
 
@@ -75,6 +81,9 @@ pub(super) async fn prepare_volumes(
         let path = format!("/volumes/{text}");
         let found = match engine.get::<Value>(&path).await {
             // The engine would begin with an empty one.
+            Err(RuntimeError::NotFound(_)) if order.expected_volumes.contains_key(text) => {
+                return Err(crate::agent::volume_check::missing(order, text));
+            }
             Err(RuntimeError::NotFound(_)) if how.external => {
                 return Err(RuntimeError::Failed(format!(
                     "volume {text} does not exist on {}; create it there with docker volume create \
@@ -100,6 +109,9 @@ pub(super) async fn prepare_volumes(
             found => found?,
         };
         check(order, &name, &found)?;
+        if !volume.read_only && order.expected_volumes.contains_key(text) {
+            check_not_running(engine, order, text).await?;
+        }
         // In a job file, another mount of the job may state the settings.
         let exact = order.spec.is_compose() && reuse::is_from_own_file(order, &found);
         if let Some(setting) = reuse::volume_difference(how, &found, exact) {
@@ -108,6 +120,33 @@ pub(super) async fn prepare_volumes(
                  use another name, or save its data and remove the volume",
                 order.owner.node
             )));
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the container that the same replica had when this host was another node. No agent stops
+/// that one.
+async fn check_not_running(
+    engine: &Engine,
+    order: &LaunchSpec,
+    volume: &str,
+) -> Result<(), RuntimeError> {
+    let filters = [("volume", volume.to_owned()), ("label", format!("{LABEL_JOB}={}", order.job))];
+    let filters = filters.map(|(key, value)| (key.to_owned(), vec![value]));
+    let replica = format!("orch-{}-{}-", order.job.name, order.index);
+    for container in engine.list(false, false, &filters).await? {
+        let name = name_of(&container);
+        let node = container.labels.as_ref().and_then(|labels| labels.get(LABEL_NODE));
+        if let Some(node) = node.filter(|node| *node != order.owner.node.as_str())
+            && name.starts_with(&replica)
+        {
+            let text = format!(
+                "a container of the former node {node} still writes to volume {volume}; on the \
+                 host of {}: docker stop {name}",
+                order.owner.node
+            );
+            return Err(RuntimeError::VolumeNotReady(ReportKind::WaitingForJob, text));
         }
     }
     Ok(())

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::EventLoop;
 use crate::agent::docker::Docker;
-use crate::agent::engine_access::EngineAccess;
+use crate::agent::engine_access::{EngineAccess, VolumeAccess};
+use crate::agent::launch_spec::TaskKey;
 
 /// Timeout for the cleanup of open sessions when the agent stops.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,6 +22,26 @@ impl EventLoop {
             dns: self.dns.clone(),
             secrets: self.secrets.clone(),
             tasks: self.converge.allocs().keys().flat_map(|id| self.views(*id, None)).collect(),
+        })
+    }
+
+    pub(super) fn volume_access(&self) -> Option<VolumeAccess> {
+        let mut processes = Vec::new();
+        for (id, alloc) in self.converge.allocs() {
+            for spec in &alloc.assignment.spec.tasks {
+                let runs = alloc.tasks.get(&spec.name).is_some_and(|task| task.running());
+                let volumes = spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None));
+                let key = TaskKey { alloc: *id, task: spec.name.clone() };
+                processes.extend(
+                    volumes.filter(|one| runs && one.is_process).map(|one| (key.clone(), one.name)),
+                );
+            }
+        }
+        Some(VolumeAccess {
+            owner: self.owner.borrow().clone()?,
+            data_dir: self.config.data_dir.clone(),
+            runtimes: self.runtimes.clone(),
+            processes,
         })
     }
 

@@ -15,8 +15,8 @@ use crate::agent::link::ToLink;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::sandbox::FetchContext;
 use crate::agent::start::TaskStart;
-use crate::agent::{converge, service_dns};
-use crate::model::allocation::Assignment;
+use crate::agent::{converge, service_dns, volume_check};
+use crate::model::allocation::{Assignment, ReportKind};
 use crate::model::image::{ImageLookup, ImageQuery};
 use crate::model::name::{AllocId, JobId};
 use crate::rpc::v1::ImagesFetched;
@@ -67,8 +67,20 @@ impl EventLoop {
             && order.as_ref().is_some_and(|order| order.spec.options.secrets.registry.is_none());
         let takes = |order: &LaunchSpec| !order.spec.options.secrets.is_empty();
         let secrets = order.as_ref().is_some_and(takes).then(|| self.secrets.clone());
+        let in_use = order.as_ref().and_then(|order| self.volume_of_deleted(order));
         self.spawn(async move {
             let began = Instant::now();
+            let checked = match (in_use, &order, &runtime) {
+                (Some(error), ..) => Err(error),
+                (None, Some(order), Some(runtime)) => volume_check::check(&**runtime, order).await,
+                _ => Ok(()),
+            };
+            if let Err(error) = checked {
+                return Some(Event::Reconcile(converge::Event::Started {
+                    key,
+                    result: Err(error),
+                }));
+            }
             let order = match (order, step) {
                 (Some(order), Some(step)) => match step.begin(order, &call).await {
                     Ok((order, Some(text))) => {
@@ -134,6 +146,26 @@ impl EventLoop {
             }
             Some(Event::Reconcile(converge::Event::Started { key, result }))
         });
+    }
+
+    /// Why a task has to wait for one that the cluster no longer knows, as after a restore, and that
+    /// may still write to the same volume.
+    fn volume_of_deleted(&self, order: &LaunchSpec) -> Option<RuntimeError> {
+        let named = order.spec.volumes.iter().filter(|mount| !mount.read_only);
+        let own: Vec<_> = named.filter_map(|mount| order.spec.volume_of(mount, None)).collect();
+        let others = self.converge.allocs().iter().filter(|(id, alloc)| {
+            !own.is_empty()
+                && alloc.gone
+                && **id != order.key.alloc
+                && alloc.tasks.values().any(|task| task.running())
+        });
+        let mut shared = others.flat_map(|(id, alloc)| {
+            let uses = alloc.assignment.spec.volume_uses(false).into_iter();
+            uses.filter(|one| one.writes && own.contains(&one.id)).map(move |one| (id, one.id.name))
+        });
+        let (other, name) = shared.next()?;
+        let text = format!("waiting for {other} to end, which still writes to volume {name}");
+        Some(RuntimeError::VolumeNotReady(ReportKind::WaitingForJob, text))
     }
 
     /// Resolves an image name. Credentials in a secret are those of `alloc`.

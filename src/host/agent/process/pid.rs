@@ -64,6 +64,22 @@ pub(super) fn children(parent: i32) -> Vec<Pid> {
         .collect()
 }
 
+/// All processes below `top`, each with its state.
+pub(super) fn descendants(top: Pid) -> Vec<(Pid, char)> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let all: Vec<_> =
+        entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?)).collect();
+    let mut found = Vec::new();
+    let mut parents = vec![top.as_raw_pid()];
+    while let Some(parent) = parents.pop() {
+        for child in all.iter().filter(|child| child.ppid == parent) {
+            parents.push(child.pid);
+            found.extend(Pid::from_raw(child.pid).map(|pid| (pid, child.state)));
+        }
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

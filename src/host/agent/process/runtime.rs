@@ -23,7 +23,7 @@ use super::files::{
     self, ExecEnv, ExitRecord, RunningRecord, ShimInstruction, ShimStatus, TaskDir, TaskJob,
 };
 use super::launcher::LaunchRequest;
-use super::{exec, inherited, log, pid, signal, user};
+use super::{ProcessVolumes, exec, inherited, log, pid, signal, user};
 use crate::agent::cgroup::systemd::{self, SystemdScope};
 use crate::agent::config_files;
 use crate::agent::host_ports;
@@ -40,7 +40,7 @@ use crate::limits::{AGENT_QUEUE_MAX, COMMAND_WORDS_MAX, FILE_CHUNK_BYTES, SESSIO
 use crate::model::fetch::MESOS_SANDBOX_VARIABLE;
 use crate::model::job::TaskSpec;
 use crate::model::time::Timestamp;
-use crate::rpc::v1::{FileInfo, FoundContainer};
+use crate::rpc::v1::{EngineVolume, FileInfo, FoundContainer};
 
 /// Timeout for looking up a user.
 const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,6 +60,7 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 #[derive(Debug)]
 pub(crate) struct ProcessRuntime {
     dir: PathBuf,
+    pub(crate) volumes: ProcessVolumes,
     program: PathBuf,
     /// Started tasks, for [`Runtime::watch`].
     started: broadcast::Sender<(TaskKey, RunningRecord)>,
@@ -89,11 +90,13 @@ impl ProcessRuntime {
         inherited::allow_search();
         fs::create_dir_all(&dir)?;
         let dir = fs::canonicalize(dir)?;
+        super::pause::resume_all(&dir)?;
         let program = program.unwrap_or_else(|| OWN_PROGRAM.into());
-        Ok(Self { dir, program, started: broadcast::channel(AGENT_QUEUE_MAX).0 })
+        let volumes = ProcessVolumes::new(dir.parent().unwrap_or(&dir));
+        Ok(Self { dir, volumes, program, started: broadcast::channel(AGENT_QUEUE_MAX).0 })
     }
 
-    fn task_dir(&self, key: &TaskKey) -> TaskDir {
+    pub(super) fn task_dir(&self, key: &TaskKey) -> TaskDir {
         TaskDir(self.dir.join(key.to_string()))
     }
 
@@ -594,6 +597,15 @@ impl Runtime for ProcessRuntime {
     fn find<'a>(&'a self, _: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>> {
         // Processes that run under Mesos are children of its executor and can't be adopted.
         async { Ok(Vec::new()) }.boxed()
+    }
+
+    fn volumes<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        name: &'a str,
+        sizes: bool,
+    ) -> RuntimeFuture<'a, Vec<EngineVolume>> {
+        async move { self.volumes.list(name, sizes).await.map_err(failed) }.boxed()
     }
 
     fn start<'a>(&'a self, order: &'a LaunchSpec, _: Option<&'a str>) -> RuntimeFuture<'a, String> {

@@ -11,6 +11,7 @@ use crate::jobfile::{self, Format};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskState};
 use crate::model::job::JobSpec;
 use crate::model::limits::BATCH_REQUESTS_MAX;
+use crate::model::limits::PLACEMENTS_PER_COMMAND_MAX;
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::{Node, NodeSpec};
 use crate::model::resources::Resources;
@@ -21,7 +22,6 @@ use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::{Command, Placement, Placements, Stamp, State};
-use crate::model::limits::PLACEMENTS_PER_COMMAND_MAX;
 use orch_server::limits::REPORTS_PER_PROPOSAL_MAX;
 
 /// The project of all jobs.

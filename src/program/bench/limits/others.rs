@@ -17,9 +17,11 @@ use crate::model::limits::{
     REQUEST_PART_BYTES, RESTORE_CHUNK_BYTES,
 };
 use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
+use crate::model::node::Node;
 use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
 use crate::model::role::RoleBinding;
 use crate::model::time::Timestamp;
+use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::format::FORMAT;
@@ -27,6 +29,7 @@ use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVer
 use crate::state::mesos_masters::{MasterZnode, MesosMasterChange};
 use crate::state::pools::{PoolChange, PoolDecision};
 use crate::state::roles::RoleChange;
+use crate::state::volumes::{FoundVolume, VolumeChange, VolumeListing};
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
 use crate::state::{Command, JobChange, codec, snapshot};
 use orch_rpc::limits::MARATHON_EDITS_MAX;
@@ -67,6 +70,26 @@ pub(super) const CASES: &[Case] = &[
             decision.events.push((PoolEvent::Overdue, name));
         }
         vec![PoolChange::Decide(parsed("w"), decision.into()).into()]
+    }),
+    case("a node lists 10,000 volumes", |cluster| {
+        cluster.apply([Command::RegisterNode { spec: Node::example("disks").spec }]);
+        let found = |number| FoundVolume {
+            id: VolumeId { name: format!("v{number}"), is_process: false },
+            number: 0,
+            project: parsed(PROJECT),
+            identity: VolumeIdentity::assigned("0123456789abcdef"),
+            size: None,
+            has_driver: false,
+        };
+        let listing = VolumeListing {
+            node: parsed("disks"),
+            agent_id: Node::example("disks").agent_id,
+            since: 0,
+            has_containers: true,
+            has_processes: true,
+            volumes: (0..cluster.size(orch_rpc::limits::NODE_VOLUMES_MAX)).map(found).collect(),
+        };
+        vec![VolumeChange::Listed(listing).into()]
     }),
     case("the leader's znode below 127 new ones", |_| {
         let parent = "/a".repeat(MESOS_ZK_PATH_BYTES_MAX / 2);

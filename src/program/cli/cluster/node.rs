@@ -125,6 +125,16 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Outcome {
         NodeVerb::Remove { node } => {
             let call = ApiCall::new(Method::DELETE, ["nodes", node.as_str()]).hint(HINT);
             context.client.send(call).await?;
+            let volumes = crate::observe::volume::left_on(&node, context).await;
+            for volume in &volumes {
+                let Some(record) = &volume.record else { continue };
+                let which = if record.only_copy { "the only" } else { "a" };
+                crate::output::warn(&format!(
+                    "{node} had {which} copy of volume {}, and jobs that need it wait; {}",
+                    volume.name,
+                    record.warning.as_deref().unwrap_or_default()
+                ));
+            }
             let removed = json!({ "removed": node });
             context.output.value(&removed, || format!("{node} removed"))?;
         }

@@ -88,6 +88,7 @@ pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
         let read = ApiCall::new(Method::GET, ["jobs", id.name.as_str()]).query(&query);
         let status: Option<JobStatus> = context.client.json(read).await.ok();
         let name = job_name(&job.project, &job.job);
+        job.warnings.iter().for_each(|text| crate::output::warn(&format!("job {name}: {text}")));
         lines.push(match (*replicas, status.and_then(|status| status.autoscale)) {
             (None, _) if job.changed => format!("{name} is autoscaled again"),
             (None, _) => format!("{name} is not pinned"),

@@ -28,6 +28,7 @@ use crate::view::next_step::{NextStep, next_steps, relevant_deployments};
 use crate::view::project::ExceptionRow;
 use crate::view::query::{List, ListJobs, ProjectRead};
 use crate::view::server::ControllerErrorRow;
+use crate::view::volume::JobVolume;
 
 /// Flags of `orch status`.
 #[derive(Debug, Args)]
@@ -232,6 +233,10 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     }
     text.push_str(&limits(&status.spec));
     text.extend(status.images.iter().map(image_line));
+    for volume in &status.volumes {
+        let JobVolume { name, node, status } = volume;
+        text.push_str(&format!("volume: {name} on {node}, {}\n", status.replace('_', " ")));
+    }
     let blocked = status.blocked_by.iter().map(|other| &other.message);
     for warning in blocked.chain(&status.warnings) {
         text.push_str(&format!("warning: {}\n", printable(warning)));

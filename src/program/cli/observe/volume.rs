@@ -1,4 +1,4 @@
-//! `orch volume`: lists, saves, restores and removes the volumes on nodes.
+//! `orch volume`: lists, saves, restores, resets and removes the volumes on nodes.
 
 mod lookup;
 mod restore;
@@ -9,13 +9,18 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use reqwest::Method;
 
-use self::lookup::VolumeScope;
+use self::lookup::{VolumeScope, not_found};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::model::name::NodeName;
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::output::format::{bytes, or_dash};
-use crate::view::volume::{RemoveVolume, VolumeRow};
+use crate::output::format::{bytes, or_dash, printable};
+use crate::output::warn;
+use crate::view::time::age;
+use crate::view::volume::{
+    ListVolumes, RemoveVolume, ResetVolume, VolumePage, VolumeReset, VolumeRow,
+};
 
 /// Verbs of `orch volume`.
 #[derive(Debug, Args)]
@@ -24,6 +29,7 @@ use crate::view::volume::{RemoveVolume, VolumeRow};
   orch volume save data data.tar.gz -p shop    shop_data, by its name in the Compose file
   orch volume save --all /srv/backup -p shop
   orch volume restore shop_data data.tar.gz --node n2
+  orch volume reset shop_data                  after its disk was lost: start empty
   orch volume rm shop_data --node n1
 More: orch help volumes")]
 pub(crate) struct VolumeArgs {
@@ -38,7 +44,15 @@ enum VolumeVerb {
         #[command(flatten)]
         scope: VolumeScope,
     },
-    /// Save a volume to a file; its containers are paused meanwhile
+    /// Show the copies of a volume, with their replicas and last use
+    Status {
+        /// The volume
+        #[arg(value_name = "NAME", value_parser = volume_name)]
+        name: String,
+        #[command(flatten)]
+        scope: VolumeScope,
+    },
+    /// Save a volume to a file; its tasks are paused meanwhile
     Save {
         /// The volume
         #[arg(value_name = "NAME", value_parser = volume_name, required_unless_present = "all")]
@@ -49,7 +63,7 @@ enum VolumeVerb {
         /// Save each volume to DIR/NAME@NODE.tar.gz
         #[arg(long, value_name = "DIR", conflicts_with = "name")]
         all: Option<PathBuf>,
-        /// Don't pause containers; files that change meanwhile may be inconsistent
+        /// Don't pause tasks; files that change meanwhile may be inconsistent
         #[arg(long)]
         live: bool,
         #[command(flatten)]
@@ -63,6 +77,14 @@ enum VolumeVerb {
         /// A file of orch volume save
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        #[command(flatten)]
+        scope: VolumeScope,
+    },
+    /// Give up the data of a volume that is gone, so that its jobs start without it
+    Reset {
+        /// The volume
+        #[arg(value_name = "NAME", value_parser = volume_name)]
+        name: String,
         #[command(flatten)]
         scope: VolumeScope,
     },
@@ -98,6 +120,8 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
         VolumeVerb::Restore { name, file, scope } => {
             restore::run(name, file, &scope, context).await?
         }
+        VolumeVerb::Status { name, scope } => status(&name, &scope, context).await?,
+        VolumeVerb::Reset { name, scope } => reset(&name, &scope, context).await?,
         VolumeVerb::Rm { names, scope } => remove(&names, &scope, context).await?,
     }
     Ok(Exit::DONE)
@@ -116,13 +140,92 @@ fn used_by(volume: &VolumeRow) -> String {
 
 async fn list(scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
     let found = scope.list(None, true, context).await?;
-    let headers = ["NAME", "PROJECT", "NODE", "SIZE", "USED BY"];
+    let headers = ["NAME", "PROJECT", "NODE", "SIZE", "USED BY", "STATUS"];
     context.output.rows(&found.items, &headers, "no volumes found", |row| {
         let size = or_dash(row.size.map(bytes).unwrap_or_default());
-        let cells = [row.name.clone(), row.project.clone(), row.node.clone(), size, used_by(row)];
+        let cells = [
+            row.name.clone(),
+            row.project.clone(),
+            row.node.clone(),
+            size,
+            used_by(row),
+            status_of(row),
+        ];
         cells.map(Into::into).into()
     })?;
     scope.check_complete(&found)
+}
+
+fn status_of(volume: &VolumeRow) -> String {
+    match &volume.record {
+        Some(record) if record.disposable => "disposable".to_owned(),
+        Some(record) => record.status.replace('_', " "),
+        None => or_dash(""),
+    }
+}
+
+async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
+    let found = scope.list(Some(name), true, context).await?;
+    if found.items.is_empty() {
+        scope.check_complete(&found)?;
+        return Err(not_found(name));
+    }
+    let describe = |row: &VolumeRow| {
+        let mut lines = vec![format!("{} on {}: {}", row.name, row.node, status_of(row))];
+        lines.push(format!("  project: {}", row.project));
+        lines.push(format!("  size: {}", or_dash(row.size.map(bytes).unwrap_or_default())));
+        lines.push(format!("  used by: {}", used_by(row)));
+        if let Some(record) = &row.record {
+            lines.push(format!("  copy of: {}", or_dash(record.replicas.join(", "))));
+            if let Some((writer, at)) = record.last_writer.as_ref().zip(record.last_mounted_at) {
+                lines.push(format!(
+                    "  last mounted for writing: by {writer}, {} ago",
+                    age(context.output.now, at)
+                ));
+            }
+            lines.extend(
+                record.warning.iter().map(|text| format!("  warning: {}", printable(text))),
+            );
+        }
+        lines.join("\n")
+    };
+    context
+        .output
+        .value(&found.items, || Vec::from_iter(found.items.iter().map(describe)).join("\n"))
+}
+
+async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
+    let mut rows = scope.list(Some(name), false, context).await?.items;
+    let is_there = |row: &VolumeRow| {
+        row.record.as_ref().is_none_or(|one| !row.is_lost() && one.status != "replaced")
+    };
+    rows.sort_by_key(|row| (is_there(row), row.name != name));
+    let volume = rows.first().ok_or_else(|| not_found(name))?;
+    scope.check_explicit(name, volume)?;
+    let query = ResetVolume {
+        project: Some(volume.project.clone()),
+        node: scope.node.as_ref().map(ToString::to_string),
+    };
+    let call = ApiCall::new(Method::POST, ["volumes", &volume.name, "reset"]).query(&query);
+    let reset: VolumeReset = context.client.json(call).await?;
+    reset.warning.iter().for_each(|text| warn(text));
+    context.output.value(&reset, || {
+        format!(
+            "reset volume {} on {}; its jobs no longer wait for it",
+            reset.name,
+            reset.nodes.join(", ")
+        )
+    })
+}
+
+/// The volumes that a removed node had.
+pub(crate) async fn left_on(node: &NodeName, context: &Context) -> Vec<VolumeRow> {
+    let query = ListVolumes { node: Some(node.to_string()), ..ListVolumes::default() };
+    let page = context.client.json::<VolumePage>(ApiCall::get(["volumes"]).query(&query)).await;
+    if let Some(failure) = page.as_ref().err().filter(|failure| failure.exit != Exit::NOT_FOUND) {
+        warn(&format!("can't list the volumes that were on {node}: {}", failure.message));
+    }
+    page.map(|page| page.items).unwrap_or_default()
 }
 
 async fn remove(names: &[String], scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
@@ -135,8 +238,11 @@ async fn remove(names: &[String], scope: &VolumeScope, context: &Context) -> Res
         }
     }
     for (done, volume) in volumes.iter().enumerate() {
-        let query =
-            RemoveVolume { project: Some(volume.project.clone()), node: volume.node.clone() };
+        let query = RemoveVolume {
+            project: Some(volume.project.clone()),
+            node: volume.node.clone(),
+            process: volume.process,
+        };
         let call = ApiCall::new(Method::DELETE, ["volumes", &volume.name]).query(&query);
         let sent = context.client.send(call.without_key().without_timeout()).await;
         sent.map_err(|failure| failure.after(volumes[..done].iter().map(|one| one.name.clone())))?;

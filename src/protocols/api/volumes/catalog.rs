@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::job::{JobKind, JobSpec, VolumeSource};
+use crate::model::job::{JobKind, JobSpec, MountOptions};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::project::ISOLATED_VOLUME;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::query;
 use crate::rpc::v1::EngineVolume;
 use crate::state::State;
+use crate::state::volumes::{CopyId, CopyStatus};
 use crate::view::volume::{VolumeRow, isolated_parts, matches_name};
 
 /// How jobs declare a named volume.
@@ -18,6 +20,7 @@ use crate::view::volume::{VolumeRow, isolated_parts, matches_name};
 struct VolumeDeclaration {
     jobs: BTreeSet<JobId>,
     has_driver: bool,
+    is_process: bool,
 }
 
 /// The named volumes of the kept versions of all jobs, by their name in the engine.
@@ -27,23 +30,28 @@ pub(super) struct VolumeCatalog {
     declared: BTreeMap<String, VolumeDeclaration>,
 }
 
-/// The names in the engine of a job's named volumes, each with whether it has a driver or options.
+/// A job's named volumes, each with whether it has a driver or options.
 fn volumes_of<'s>(
     state: &State,
     spec: &'s JobSpec,
-) -> impl Iterator<Item = (String, bool)> + use<'s> {
+) -> impl Iterator<Item = (VolumeId, bool)> + use<'s> {
     let is_isolated = state.projects().get(&spec.project).is_some_and(|one| one.settings.isolate);
     let mounts = spec.all_tasks().flat_map(|task| task.volumes.iter().map(move |one| (task, one)));
     mounts.filter_map(move |(task, mount)| {
-        let VolumeSource::Named(name) = &mount.source else { return None };
-        let how = task.options.mounts.get(&mount.target).cloned().unwrap_or_default();
-        let name = if is_isolated && !how.external {
-            format!("{ISOLATED_VOLUME}{}.{name}", spec.project)
-        } else {
-            name.clone()
-        };
-        Some((name, how.driver.is_some_and(|one| one != "local") || !how.driver_opts.is_empty()))
+        let id = task.volume_of(mount, is_isolated.then_some(&spec.project))?;
+        Some((id, task.options.mounts.get(&mount.target).is_some_and(MountOptions::has_driver)))
     })
+}
+
+/// The name that jobs have for a copy.
+pub(super) fn base_name(copy: &str) -> String {
+    VolumeId::of_copy(copy, false).0.name
+}
+
+/// The volume and the copy that a node lists.
+pub(super) fn copy_of(volume: &EngineVolume, node: &NodeName) -> (VolumeId, CopyId) {
+    let (id, number) = VolumeId::of_copy(&volume.name, volume.process);
+    (id, CopyId { node: node.clone(), number })
 }
 
 /// The node and specification of each kept task of a framework; empty for other jobs.
@@ -68,8 +76,9 @@ impl VolumeCatalog {
             for (id, job) in state.jobs() {
                 let versions = job.versions.iter().map(|one| &*one.spec);
                 let specs = versions.chain(framework_tasks(&state, id).map(|(_, spec)| spec));
-                for (name, has_driver) in specs.flat_map(|spec| volumes_of(&state, spec)) {
-                    let declaration = declared.entry(name).or_default();
+                for (volume, has_driver) in specs.flat_map(|spec| volumes_of(&state, spec)) {
+                    let declaration = declared.entry(volume.name).or_default();
+                    declaration.is_process = volume.is_process;
                     declaration.jobs.insert(id.clone());
                     declaration.has_driver = has_driver;
                 }
@@ -80,15 +89,51 @@ impl VolumeCatalog {
     }
 
     fn jobs(&self, name: &str) -> impl Iterator<Item = &JobId> + use<'_> {
-        self.declared.get(name).into_iter().flat_map(|one| &one.jobs)
+        self.declared.get(&base_name(name)).into_iter().flat_map(|one| &one.jobs)
     }
 
     pub(super) fn has_driver(&self, name: &str) -> bool {
         self.declared.get(name).is_some_and(|one| one.has_driver)
     }
 
+    /// Whether a volume that a node does not have would be that of processes.
+    pub(super) fn is_process(&self, name: &str) -> bool {
+        let is_recorded =
+            |is_process| self.state.volumes().get(&VolumeId::of_copy(name, is_process).0).is_some();
+        self.declared
+            .get(&base_name(name))
+            .map_or(is_recorded(true) && !is_recorded(false), |one| one.is_process)
+    }
+
+    /// The copies that the state has of a node, as that would list them.
+    pub(super) fn recorded(&self, node: &NodeName) -> Vec<EngineVolume> {
+        let each = self.state.volumes().on(node).flat_map(|(id, volume)| {
+            let copies = volume.on(node).filter(|(copy, known)| {
+                known.status != CopyStatus::New || volume.is_assigned(copy)
+            });
+            copies.map(|(copy, known)| EngineVolume {
+                name: id.copy_name(copy.number),
+                size: known.size,
+                of_cluster: true,
+                owner: volume.project.to_string(),
+                creator: volume.project.to_string(),
+                process: id.is_process,
+                ..EngineVolume::default()
+            })
+        });
+        each.collect()
+    }
+
+    /// Whether a listed volume is another than the recorded one, even if the leader has not noticed.
+    pub(super) fn is_replaced(&self, volume: &EngineVolume, node: &NodeName) -> bool {
+        let (id, copy) = copy_of(volume, node);
+        let known = self.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
+        known.is_some_and(|known| known.is_replaced_by(&VolumeIdentity(volume.identity.clone())))
+    }
+
     /// Whether a job of the project has the name, or the project has claimed it.
     pub(super) fn is_known_to(&self, name: &str, project: &ProjectName) -> bool {
+        let name = &base_name(name);
         if self.state.ownership().is_active() && isolated_parts(name).is_none() {
             self.owner(name).as_ref() == Some(project)
         } else {
@@ -107,6 +152,7 @@ impl VolumeCatalog {
 
     /// The project that owns a name.
     pub(super) fn owner(&self, name: &str) -> Option<ProjectName> {
+        let name = &base_name(name);
         match isolated_parts(name) {
             Some((project, _)) => project.parse().ok(),
             None => Some(
@@ -125,16 +171,23 @@ impl VolumeCatalog {
         if !volume.job.is_empty() {
             return label(&volume.owner);
         }
-        let (ownership, name) = (self.state.ownership(), &volume.name);
+        let ownership = self.state.ownership();
+        let name = &base_name(&volume.name);
+        // The directory of a process has no label of its owner.
+        let maker = if volume.process { &volume.creator } else { &volume.owner };
         // As for tasks, owning a name gives no access to a volume that was made for others.
-        let is_included = ownership
-            .get(&ClusterName::new(NameKind::Volume, name))
-            .is_none_or(|claim| claim.includes_existing || claim.owner.as_str() == volume.owner);
+        let is_included =
+            ownership.get(&ClusterName::new(NameKind::Volume, name)).is_none_or(|claim| {
+                claim.includes_existing
+                    || claim.owner.as_str() == maker
+                    || (volume.process && self.jobs(name).any(|job| job.project == claim.owner))
+            });
         let owner = self.owner(name).filter(|_| is_included);
         if owner.is_some() || (ownership.is_active() && !may_claim(caller)) {
             return owner;
         }
-        let creator = label(&volume.creator);
+        let record = self.state.volumes().get(&VolumeId::of_copy(name, volume.process).0);
+        let creator = label(&volume.creator).or_else(|| record.map(|one| one.project.clone()));
         let mut projects = self.jobs(name).map(|job| &job.project);
         let first = self.jobs(name).next().map(|job| job.project.clone());
         if projects.any(|one| Some(one) == creator.as_ref()) { creator } else { first.or(creator) }
@@ -144,22 +197,32 @@ impl VolumeCatalog {
     pub(super) fn users(&self, volume: &EngineVolume, node: &NodeName) -> Vec<(JobId, bool)> {
         let state = &self.state;
         let anonymous: Option<JobId> = volume.job.parse().ok();
+        let (own, copy) = copy_of(volume, node);
+        let record = state.volumes().get(&own);
         let mounts = |spec: &JobSpec, index: u32| match anonymous {
             Some(_) => volume.replica == Some(index),
-            None => volumes_of(state, spec).any(|(name, _)| name == volume.name),
+            None => volumes_of(state, spec).any(|(id, _)| id == own),
         };
         let user = |id: &JobId| {
             let job = state.job(id)?;
             let allocs = state.allocs_on(node).filter(|alloc| {
-                alloc.job == *id && state.spec_of(alloc).is_some_and(|one| mounts(one, alloc.index))
+                alloc.job == *id
+                    && state.spec_of(alloc).is_some_and(|one| mounts(one, alloc.index))
+                    && alloc.grant_of(&own).is_none_or(|grant| grant.number == copy.number)
             });
             // Between two attempts, a replica has no allocation.
             let restarts = job.active() && job.spec().kind != JobKind::Workflow;
-            let homes = job
-                .homes
-                .iter()
-                .filter(|(index, home)| *home == node && mounts(job.spec(), **index));
-            let homes = homes.map(|(index, _)| restarts && *index < job.replicas());
+            let homes = job.homes.iter().filter(|(_, home)| *home == node && record.is_none());
+            let replicas = record
+                .and_then(|one| one.users.get(id))
+                .into_iter()
+                .flat_map(|user| &user.replicas);
+            let replicas = replicas.filter(|(_, one)| **one == copy).map(|(index, _)| index);
+            let homes = homes
+                .map(|(index, _)| index)
+                .chain(replicas)
+                .filter(|index| mounts(job.spec(), **index));
+            let homes = homes.map(|index| restarts && *index < job.replicas());
             let needs = allocs.map(|alloc| !alloc.ended()).chain(homes).max();
             Some((id.clone(), needs.or(anonymous.as_ref().map(|_| false))?))
         };
@@ -176,13 +239,19 @@ impl VolumeCatalog {
             // Anonymous volumes have no name in the state.
             nodes.extend(job.volume_nodes.values().filter(|_| wanted("", &id.project)));
             for (node, spec) in framework_tasks(&self.state, id) {
-                if volumes_of(&self.state, spec).any(|(name, _)| wanted(&name, &id.project)) {
+                if volumes_of(&self.state, spec).any(|(one, _)| wanted(&one.name, &id.project)) {
                     nodes.insert(node);
                 }
             }
-            if volumes_of(&self.state, job.spec()).any(|(name, _)| wanted(&name, &id.project)) {
-                nodes.extend(job.homes.values().chain(self.state.live_of(id).map(|one| &one.node)));
+            if volumes_of(&self.state, job.spec()).any(|(one, _)| wanted(&one.name, &id.project)) {
+                let homes = job.homes.values().filter(|_| self.state.keeps_homes(job.spec()));
+                nodes.extend(homes.chain(self.state.live_of(id).map(|one| &one.node)));
             }
+        }
+        for (id, volume) in self.state.volumes().all() {
+            let copies = volume.kept_copies().map(|(copy, _)| copy);
+            let copies = copies.filter(|copy| wanted(&id.copy_name(copy.number), &volume.project));
+            nodes.extend(copies.map(|copy| &copy.node));
         }
         nodes
     }
@@ -198,12 +267,17 @@ impl VolumeCatalog {
         // Several agents may share an engine.
         let is_elsewhere = volume.of_cluster
             && volume.node.parse().is_ok_and(|own| own != *node && self.state.node(&own).is_some());
+        let (id, copy) = copy_of(&volume, node);
         if is_elsewhere && (users.is_empty() || !volume.job.is_empty()) {
             return None;
         }
         let read = Permission::new(Verb::Read, Kind::Job);
         let visible = users.iter().filter(|(job, _)| caller.may(read, Some(&job.project)));
         Some(VolumeRow {
+            process: volume.process,
+            record: query::volume::record(&self.state, &id, &copy, &|job| {
+                caller.may(read, Some(&job.project))
+            }),
             name: volume.name,
             project: project.to_string(),
             node: node.to_string(),

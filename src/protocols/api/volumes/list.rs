@@ -1,13 +1,14 @@
 //! `GET /v1/volumes`: asks the agents of one page of nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 
-use super::catalog::VolumeCatalog;
+use super::catalog::{VolumeCatalog, base_name};
 use crate::api::{files, page};
 use crate::control::agents::check_release;
 use crate::control::{Caller, Context, Problem, blocking};
@@ -38,9 +39,16 @@ pub(super) fn node_named<'s>(state: &'s ClusterState, name: &str) -> Result<&'s 
     Ok(node.ok_or_else(|| Problem::not_found("node", name))?)
 }
 
-/// Whether its agent has reached an engine since its start.
-fn has_engine(node: &Node) -> bool {
-    node.runtimes.contains("docker") || node.attributes.contains_key("docker.version")
+/// A node, or a removed one that had volumes.
+pub(super) fn known_node(state: &ClusterState, name: &str) -> Result<NodeName, Problem> {
+    let is_known =
+        |node: &NodeName| state.node(node).is_some() || state.volumes().on(node).next().is_some();
+    name.parse().ok().filter(is_known).ok_or_else(|| Problem::not_found("node", name))
+}
+
+/// Whether its agent can list any volumes.
+fn has_volumes(node: &Node) -> bool {
+    node.has_engine() || (node.checks_volumes() && !node.is_simulated())
 }
 
 /// Opens a session, and returns it with its first frame.
@@ -50,8 +58,13 @@ pub(super) async fn open(
     request: VolumeRequest,
 ) -> Result<(SessionChannels, Frame), Problem> {
     let name = &node.name;
-    if node.state == NodeState::Lost || !has_engine(node) {
-        let why = if has_engine(node) { "is lost" } else { "has no Docker engine" };
+    let why = match request.process {
+        _ if node.state == NodeState::Lost => Some("is lost"),
+        true if !node.checks_volumes() => Some("needs a newer agent for the volumes of processes"),
+        false if !node.has_engine() => Some("has no Docker engine"),
+        _ => None,
+    };
+    if let Some(why) = why {
         return Err(Problem::conflict(format!("node {name} {why}; see: orch node status {name}")));
     }
     check_release(node, "orch volume")?;
@@ -66,7 +79,7 @@ pub(super) fn unexpected() -> Problem {
     Problem::from_agent("failed", "unexpected response from the agent".to_owned())
 }
 
-/// The volume of a node with this name; all if it is empty.
+/// The volumes of a node with this name; all if it is empty.
 pub(super) async fn on_node(
     context: &Context,
     node: &Node,
@@ -74,12 +87,17 @@ pub(super) async fn on_node(
     sizes: bool,
 ) -> Result<Vec<EngineVolume>, Problem> {
     let _permit = IN_FLIGHT.acquire().await;
-    let request = VolumeRequest { name: name.to_owned(), sizes, ..VolumeRequest::default() };
+    let process = !node.has_engine() && node.checks_volumes();
+    let request =
+        VolumeRequest { name: name.to_owned(), sizes, process, ..VolumeRequest::default() };
     let answer = tokio::time::timeout(RESPONSE_TIMEOUT, open(context, node, request)).await;
     let timed_out =
         |_| Problem::from_agent("unreachable", format!("timed out waiting for node {}", node.name));
     match answer.map_err(timed_out)?? {
-        (_, Frame::Volumes(list)) => Ok(list.volumes),
+        (_, Frame::Volumes(mut list)) => {
+            list.volumes.retain(|one| name.is_empty() || one.name == name);
+            Ok(list.volumes)
+        }
         _ => Err(unexpected()),
     }
 }
@@ -97,47 +115,72 @@ pub(crate) async fn list_volumes(
 ) -> Result<Json<VolumePage>, ProblemResponse> {
     let after = page::parse_request::<NodeName>(None, query.cursor.as_deref())?.after;
     let catalog = VolumeCatalog::read(&context).await?;
-    let only = query.node.as_ref().map(|name| node_named(&catalog.state, name)).transpose()?;
+    let only = query.node.as_ref().map(|name| known_node(&catalog.state, name)).transpose()?;
     let wanted = move |name: &str, project: &ProjectName| {
-        listed.includes(project)
-            && query.name.as_ref().is_none_or(|typed| matches_name(name, project.as_str(), typed))
+        let is_named = |typed: &String| {
+            [name, &base_name(name)].iter().any(|name| matches_name(name, project.as_str(), typed))
+        };
+        listed.includes(project) && query.name.as_ref().is_none_or(is_named)
     };
     let with_data = catalog.nodes_with(&wanted);
-    let nodes = catalog.state.nodes().filter(|node| Some(&node.name) > after.as_ref());
-    let nodes = nodes.filter(|node| match only {
-        Some(only) => only.name == node.name,
-        None => has_engine(node) || with_data.contains(&node.name),
-    });
-    let nodes: Vec<_> = nodes.cloned().collect();
-    let requests: Vec<_> = nodes
-        .iter()
-        .take(NODES_PER_PAGE)
-        .map(|node| on_node(&context, node, "", query.sizes))
-        .collect();
+    let mut names: BTreeSet<_> =
+        catalog.state.nodes().filter(|node| has_volumes(node)).map(|node| &node.name).collect();
+    names.extend(&with_data);
+    let names: Vec<_> = match only {
+        Some(only) => vec![only],
+        None => names.into_iter().filter(|name| Some(*name) > after.as_ref()).cloned().collect(),
+    };
+    let list = |name: &NodeName| match catalog.state.node(name) {
+        Some(node) => on_node(&context, node, "", query.sizes).boxed(),
+        // It was removed, and only its records are left.
+        None => std::future::ready(Ok(Vec::new())).boxed(),
+    };
+    let requests: Vec<_> = names.iter().take(NODES_PER_PAGE).map(list).collect();
     let mut answers = futures::stream::iter(requests).buffered(NODES_IN_FLIGHT);
-    let (mut page, mut found, mut last) = (VolumePage::default(), Vec::new(), None);
-    for node in &nodes {
+    let mut page = VolumePage::default();
+    let mut found = Vec::new();
+    let mut last = None;
+    for node in &names {
         let answer = if found.len() < NODE_VOLUMES_MAX { answers.next().await } else { None };
-        match answer {
-            Some(Ok(volumes)) => found.extend(volumes.into_iter().map(|one| (one, node.clone()))),
-            Some(Err(problem)) => page.unanswered.push(UnansweredNode {
-                node: node.name.to_string(),
+        let Some(answer) = answer else {
+            page.next_cursor = last.map(page::encode);
+            break;
+        };
+        let has_answered = answer.is_ok() && catalog.state.node(node).is_some();
+        let listed = answer.unwrap_or_else(|problem| {
+            let has_data = with_data.contains(node);
+            page.unanswered.push(UnansweredNode {
+                node: node.to_string(),
                 reason: problem.detail,
-                has_data: with_data.contains(&node.name),
-            }),
-            None => {
-                page.next_cursor = last.map(page::encode);
-                break;
-            }
-        }
-        last = Some(&node.name);
+                has_data,
+            });
+            Vec::new()
+        });
+        let is_listed: BTreeSet<_> = listed.iter().map(|one| (&one.name, one.process)).collect();
+        let mut recorded = catalog.recorded(node);
+        recorded.retain(|one| !is_listed.contains(&(&one.name, one.process)));
+        found.extend(recorded.into_iter().map(|one| (one, node.clone(), has_answered)));
+        found.extend(listed.into_iter().map(|one| (one, node.clone(), false)));
+        last = Some(node);
     }
     drop((answers, with_data));
     let rows = move || {
-        let rows = found.into_iter().filter_map(|(volume, node)| {
+        let rows = found.into_iter().filter_map(|(volume, node, is_absent)| {
             let project =
                 catalog.project_of(&volume, &caller).filter(|it| wanted(&volume.name, it))?;
-            catalog.row(volume, &node.name, &project, &caller)
+            // An older agent does not list the volumes of processes.
+            let is_absent =
+                is_absent && (!volume.process || catalog.state.node(&node)?.checks_volumes());
+            let mut row = catalog.row(volume, &node, &project, &caller)?;
+            match &mut row.record {
+                Some(record) if is_absent && (record.disposable || record.status == "new") => {
+                    return None;
+                }
+                // Before the leader has noticed.
+                Some(record) if is_absent => "missing".clone_into(&mut record.status),
+                _ => {}
+            }
+            Some(row)
         });
         rows.collect()
     };

@@ -1,5 +1,5 @@
-//! `/v1/volumes`: the volumes in the engines of nodes. The state has no table of them, so each
-//! request queries agents. Start at `catalog` for the ownership of volumes.
+//! `/v1/volumes`: the volumes on nodes. Each request asks agents, and adds the records of the state,
+//! which are all that is known while a node is down. Start at `catalog` for the ownership of volumes.
 
 mod catalog;
 pub(super) mod list;

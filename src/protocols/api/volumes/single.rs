@@ -1,4 +1,4 @@
-//! `/v1/volumes/{name}`: saves, restores and removes one volume on one node.
+//! `/v1/volumes/{name}`: saves, restores, resets and removes one volume on one node.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -6,24 +6,32 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 
-use super::catalog::{VolumeCatalog, may_claim};
-use super::list::{node_named, on_node, open, unexpected};
+use super::catalog::{VolumeCatalog, copy_of, may_claim};
+use super::list::{known_node, node_named, on_node, open, unexpected};
 use crate::api::files;
 use crate::control::{Caller, Context, Problem};
-use crate::http::extract::{Params, PathParam};
+use crate::http::extract::{IdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::name::ProjectName;
+use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::Node;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ProjectState;
+use crate::model::volume::{VolumeId, remedies};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
-use crate::view::volume::{RemoveVolume, RestoreVolume, SaveVolume, VolumeRestored};
+use crate::server::found_volume;
+use crate::state::format::FOURTH;
+use crate::state::volumes::{CopyId, VolumeChange};
+use crate::view::query::WriteHeaders;
+use crate::view::volume::{
+    RemoveVolume, ResetVolume, RestoreVolume, SaveVolume, VolumeReset, VolumeRestored,
+};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(remove_volume, Write, Job, Project),
+    route!(reset_volume, Write, Job, Project),
     route!(save_volume, Exec, Job, Project).audited(),
     route!(restore_volume, Exec, Job, Project),
 ];
@@ -44,7 +52,7 @@ impl VolumeTarget {
     async fn find(
         context: &Context,
         caller: &Caller,
-        (mut name, project, node): (String, Option<String>, String),
+        (mut name, project, node, process): (String, Option<String>, String, bool),
         resolve: bool,
     ) -> Result<Self, Problem> {
         ClusterName::parse(NameKind::Volume, &name).map_err(Problem::invalid)?;
@@ -53,11 +61,15 @@ impl VolumeTarget {
         let node = node_named(&catalog.state, &node)?.clone();
         let is_own =
             |one: &EngineVolume| catalog.project_of(one, caller).as_ref() == Some(&project);
-        let mut found = on_node(context, &node, &name, false).await?.pop();
+        // That of containers, unless there is none or the request says otherwise.
+        let choose = |all: Vec<EngineVolume>| {
+            all.into_iter().filter(|one| one.process || !process).min_by_key(|one| one.process)
+        };
+        let mut found = choose(on_node(context, &node, &name, false).await?);
         if resolve && !found.as_ref().is_some_and(is_own) {
             name = catalog.resolve(&name, &project);
             caller.audit.describe(serde_json::json!({ "volume": name }));
-            found = on_node(context, &node, &name, false).await?.pop();
+            found = choose(on_node(context, &node, &name, false).await?);
         }
         if !found.as_ref().is_none_or(is_own) {
             return Err(Problem::conflict(format!(
@@ -66,7 +78,8 @@ impl VolumeTarget {
             )));
         }
         let exists = found.is_some();
-        let volume = found.unwrap_or(EngineVolume { name, ..EngineVolume::default() });
+        let process = process || catalog.is_process(&name) || !node.has_engine();
+        let volume = found.unwrap_or(EngineVolume { name, process, ..EngineVolume::default() });
         Ok(Self { catalog, project, node, volume, exists })
     }
 
@@ -76,8 +89,13 @@ impl VolumeTarget {
     }
 
     fn request(&self, action: VolumeAction) -> VolumeRequest {
-        let (name, project) = (self.volume.name.clone(), self.project.to_string());
-        VolumeRequest { action: action.into(), name, project, ..VolumeRequest::default() }
+        VolumeRequest {
+            action: action.into(),
+            name: self.volume.name.clone(),
+            project: self.project.to_string(),
+            process: self.volume.process,
+            ..VolumeRequest::default()
+        }
     }
 
     /// The agent knows the containers that exist, and the state those that will.
@@ -88,6 +106,21 @@ impl VolumeTarget {
             return Err(Problem::conflict(format!(
                 "project {project} is completed, and read-only; delete it first"
             )));
+        }
+        // Its replicas wait, and can't be using it.
+        let (id, copy) = copy_of(&self.volume, node);
+        let is_gone = self.catalog.state.lost_copies(&id).contains(&copy);
+        if !self.volume.mounted
+            && (is_gone
+                || (!self.exists
+                    && self
+                        .catalog
+                        .state
+                        .volumes()
+                        .get(&id)
+                        .is_some_and(|one| one.copies.contains_key(&copy))))
+        {
+            return Ok(());
         }
         let by = match self.catalog.users(&self.volume, node).into_iter().find(|(_, needs)| *needs)
         {
@@ -100,13 +133,21 @@ impl VolumeTarget {
         Err(Problem::conflict(format!("volume {name} on {node} is in use by {by}")))
     }
 
-    /// A restore moves no replica.
+    /// A restore moves no replica that still has its data.
     fn placement_warning(&self) -> Option<String> {
+        let state = &self.catalog.state;
+        let (id, _) = copy_of(&self.volume, &self.node.name);
         let nodes = self.catalog.nodes_with(|name, _| name == self.volume.name);
-        let other = nodes.first().filter(|_| !nodes.contains(&self.node.name))?;
+        let other = nodes.iter().find(|other| ***other != self.node.name);
+        let is_used = !self.catalog.users(&self.volume, &self.node.name).is_empty();
+        let other = other.filter(|_| !is_used && state.lost_copies(&id).is_empty())?;
+        let until = if state.format() < FOURTH {
+            "they are purged"
+        } else {
+            "their constraints say otherwise"
+        };
         Some(format!(
-            "the jobs of volume {} stay with their data on {other} until they are purged; see: orch \
-             help volumes",
+            "the jobs of volume {} stay with their data on {other} until {until}; see: orch help volumes",
             self.volume.name
         ))
     }
@@ -131,7 +172,8 @@ impl VolumeTarget {
     }
 }
 
-/// Removes a volume that is not in use, and the ended containers that still mount it.
+/// Removes a volume that is not in use, and the ended containers that still mount it; or the record
+/// of one that is gone.
 #[utoipa::path(
     delete, path = "/v1/volumes/{name}", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), RemoveVolume),
@@ -143,13 +185,122 @@ pub(crate) async fn remove_volume(
     PathParam(name): PathParam<String>,
     Params(query): Params<RemoveVolume>,
 ) -> Result<StatusCode, ProblemResponse> {
-    let named = (name, query.project, query.node);
-    let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
-    target.check_changeable()?;
-    match open(&context, &target.node, target.request(VolumeAction::Remove)).await? {
-        (_, Frame::Exit(_)) => Ok(StatusCode::NO_CONTENT),
-        _ => Err(unexpected().into()),
+    let catalog = VolumeCatalog::read(&context).await?;
+    let node = known_node(&catalog.state, &query.node)?;
+    let project = crate::control::project(query.project.as_deref())?;
+    let recorded = own_records(&catalog, &caller, &project, &node, &name)
+        .find(|one| one.process || !query.process);
+    let mut volume = recorded.clone();
+    let mut was_removed = false;
+    if catalog.state.node(&node).is_some() {
+        let named = (name.clone(), query.project, query.node, query.process);
+        let target = VolumeTarget::find(&context, &caller, named, false).await?;
+        if target.exists {
+            target.check_changeable()?;
+            let (_, Frame::Exit(_)) =
+                open(&context, &target.node, target.request(VolumeAction::Remove)).await?
+            else {
+                return Err(unexpected().into());
+            };
+            volume = Some(target.volume);
+            was_removed = true;
+        }
     }
+    let volume = volume.ok_or_else(|| Problem::not_found("volume", format!("{name} on {node}")))?;
+    let (id, copy) = copy_of(&volume, &node);
+    // The jobs that wait for a lost copy would start without its data, which only a reset allows.
+    let is_lost =
+        recorded.is_some() && (!was_removed || catalog.state.lost_copies(&id).contains(&copy));
+    let waiting = catalog.users(&volume, &node).into_iter().find(|(_, needs)| *needs && is_lost);
+    if let Some((job, _)) = waiting {
+        if was_removed {
+            return Ok(StatusCode::NO_CONTENT);
+        }
+        let remedies = remedies(&name, &node, &project, catalog.state.node(&node).is_some());
+        return Err(Problem::conflict(format!(
+            "{job} waits for the data of volume {name}; {remedies}"
+        ))
+        .into());
+    }
+    if catalog.state.format() >= FOURTH && volume.job.is_empty() {
+        context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The recorded copies on a node that have this name, and are the project's.
+fn own_records(
+    catalog: &VolumeCatalog,
+    caller: &Caller,
+    project: &ProjectName,
+    node: &NodeName,
+    name: &str,
+) -> std::vec::IntoIter<EngineVolume> {
+    let mut all = catalog.recorded(node);
+    all.retain(|one| one.name == name && catalog.project_of(one, caller).as_ref() == Some(project));
+    all.into_iter()
+}
+
+/// Gives up the data of a copy that is gone, so that the replicas which wait for it start without.
+/// Deletes nothing.
+#[utoipa::path(
+    post, path = "/v1/volumes/{name}/reset", tag = "volumes",
+    params(("name" = String, Path, description = "The volume's name in the engine"), ResetVolume, WriteHeaders),
+    responses((status = 200, body = VolumeReset)),
+)]
+pub(crate) async fn reset_volume(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<String>,
+    Params(query): Params<ResetVolume>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<Json<VolumeReset>, ProblemResponse> {
+    let project = crate::control::project(query.project.as_deref())?;
+    let catalog = VolumeCatalog::read(&context).await?;
+    let state = &catalog.state;
+    let only = query.node.as_ref().map(|node| known_node(state, node)).transpose()?;
+    let mut copies = Vec::new();
+    for node in catalog.nodes_with(|other, _| other == name) {
+        let own = own_records(&catalog, &caller, &project, node, &name);
+        copies.extend(
+            own.map(|volume| copy_of(&volume, node))
+                .filter(|_| only.as_ref().is_none_or(|only| only == node)),
+        );
+    }
+    let is_lost = |(id, copy): &(VolumeId, CopyId)| state.lost_copies(id).contains(copy);
+    if copies.iter().any(is_lost) {
+        copies.retain(is_lost);
+    }
+    let (id, _) = copies.first().cloned().ok_or_else(|| Problem::not_found("volume", &name))?;
+    let copies: Vec<_> =
+        copies.into_iter().filter(|(other, _)| *other == id).map(|(_, copy)| copy).collect();
+    let volume = state.volumes().get(&id).ok_or_else(|| Problem::not_found("volume", &name))?;
+    let is_replaced = |copy: &&CopyId| state.copy_status(volume, copy) == "replaced";
+    let waiting = volume.users.values().filter(|user| copies.iter().any(|lost| user.has(lost)));
+    let spare = volume
+        .kept_copies()
+        .map(|(copy, _)| copy)
+        .find(|copy| !copies.contains(copy) && !waiting.clone().any(|user| user.has(copy)));
+    if let (Some(spare), None) = (spare, &only) {
+        return Err(Problem::conflict(format!(
+            "volume {name} has another copy on {0}, which its jobs would get; to use that, add --node {1}; \
+             to start empty, first: orch volume rm {2} --node {0}",
+            spare.node,
+            copies[0].node,
+            id.copy_name(spare.number)
+        ))
+        .into());
+    }
+    let other = spare.or(copies.iter().find(is_replaced));
+    let warning = other.map(|copy| {
+        format!(
+            "{} has a copy of volume {name}, which its jobs get with the contents that it has",
+            copy.node
+        )
+    });
+    let nodes = copies.iter().map(|copy| copy.node.to_string()).collect();
+    context.propose(&caller, key, VolumeChange::Reset { id, copies }.into()).await?;
+    Ok(Json(VolumeReset { name, nodes, warning }))
 }
 
 /// Reads a volume as a compressed tar archive. The containers that use it are paused meanwhile.
@@ -165,8 +316,13 @@ pub(crate) async fn save_volume(
     Params(query): Params<SaveVolume>,
 ) -> Result<Response, ProblemResponse> {
     let slot = context.stream_slot(&caller)?;
-    let named = (name, query.project, query.node);
+    let named = (name, query.project, query.node, query.process);
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
+    if target.catalog.is_replaced(&target.volume, &target.node.name) {
+        let (name, node) = (&target.volume.name, &target.node.name);
+        let detail = format!("volume {name} on {node} is not the one with its data");
+        return Err(Problem::conflict(format!("{detail}; see: orch volume status {name}")).into());
+    }
     let request = VolumeRequest { live: query.live, ..target.request(VolumeAction::Save) };
     match open(&context, &target.node, request).await? {
         (session, Frame::Stdout(first)) => {
@@ -194,8 +350,13 @@ pub(crate) async fn restore_volume(
     let project = crate::control::project(query.project.as_deref())?;
     caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
     let _slot = context.stream_slot(&caller)?;
-    let target =
-        VolumeTarget::find(&context, &caller, (name, query.project, query.node), true).await?;
+    let target = VolumeTarget::find(
+        &context,
+        &caller,
+        (name, query.project, query.node, query.process),
+        true,
+    )
+    .await?;
     let (name, replaced) = (target.volume.name.clone(), target.exists);
     if !replaced {
         target.check_new(&caller)?;
@@ -211,10 +372,36 @@ pub(crate) async fn restore_volume(
     let opened = open(&context, &target.node, target.request(VolumeAction::Restore)).await?;
     let (session, Frame::Opened(_)) = opened else { return Err(unexpected().into()) };
     let (node, warning) = (target.node.name.to_string(), target.placement_warning());
+    let has_record = target.catalog.state.format() >= FOURTH && target.volume.job.is_empty();
+    let process = target.volume.process;
+    let on = target.node.clone();
     // It has a copy of the state, and an upload can take hours.
     drop(target);
     if !query.dry_run {
         files::upload(&context, session, body).await?;
+    }
+    if has_record && !query.dry_run {
+        let record = async {
+            let listed = on_node(&context, &on, &name, false)
+                .await?
+                .into_iter()
+                .find(|one| one.process == process);
+            let volume = found_volume(listed.ok_or_else(unexpected)?, project.clone());
+            context
+                .propose(
+                    &caller,
+                    None,
+                    VolumeChange::Restored { node: on.name.clone(), volume }.into(),
+                )
+                .await
+        };
+        record.await.map_err(|problem| Problem {
+            detail: format!(
+                "volume {name} was written, but not recorded: {}; restore it again",
+                problem.detail
+            ),
+            ..problem
+        })?;
     }
     Ok(Json(VolumeRestored { name, project: project.to_string(), node, replaced, warning }))
 }

@@ -6,6 +6,7 @@ use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::path::{Component, Path};
 
 use flate2::bufread::GzDecoder;
+use flate2::write::GzEncoder;
 use flate2::{Compression, GzBuilder};
 use tar::Archive;
 
@@ -30,10 +31,14 @@ pub struct VolumeOrigin {
 /// # Errors
 /// The stream is not valid or incomplete, or `to` fails.
 pub fn write(origin: &VolumeOrigin, tar: impl Read, to: impl Write) -> io::Result<()> {
-    let comment = format!("{COMMENT_PREFIX}{}/{}", origin.project, origin.name).replace('\0', "");
-    let mut encoder = GzBuilder::new().comment(comment).write(to, Compression::fast());
+    let mut encoder = encoder(origin, to);
     check_tar(tar, &mut encoder)?;
     encoder.finish()?.flush()
+}
+
+pub(super) fn encoder<W: Write>(origin: &VolumeOrigin, to: W) -> GzEncoder<W> {
+    let comment = format!("{COMMENT_PREFIX}{}/{}", origin.project, origin.name).replace('\0', "");
+    GzBuilder::new().comment(comment).write(to, Compression::fast())
 }
 
 /// Reads a whole file, and checks its entries and its checksum.

@@ -64,12 +64,7 @@ fn next_command(state: &State, known: &Node, step: Step, deadline: Millis) -> Op
                 reason: state.stored_reason(Reason::AgentStopped),
             })
         }
-        Step::Remove if !has_data(state, &node) => Some(Command::RemoveNode { node }),
+        Step::Remove if !state.has_data_on(&node) => Some(Command::RemoveNode { node }),
         _ => None,
     }
-}
-
-/// Whether replicas would start elsewhere without their data if the node were removed.
-fn has_data(state: &State, node: &NodeName) -> bool {
-    state.jobs().any(|(_, job)| job.homes.values().any(|home| home == node))
 }

@@ -48,8 +48,7 @@ pub(crate) fn node_ownership(
     }
     let is_in_use = |node: &NodeName| {
         let runs = |alloc: &Allocation| !alloc.ended() || alloc.status == AllocStatus::Lost;
-        state.allocs_on(node).any(|alloc| runs(alloc))
-            || state.jobs().any(|(_, job)| job.homes.values().any(|home| home == node))
+        state.allocs_on(node).any(|alloc| runs(alloc)) || state.has_data_on(node)
     };
     // A copied host has the same ID, but then the other one is connected.
     let former = state

@@ -80,6 +80,12 @@ pub const RULES: &[BuiltinRule] = {
             State(jobs::crash_loops),
             "a replica has failed 3 times in 10 minutes",
         ),
+        page(
+            "VolumeMissing",
+            5,
+            State(jobs::missing_volumes),
+            "a job waits for a volume whose data is gone",
+        ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
         warning("ReplicasUnplaced", 60, State(jobs::unplaced), "no node can take a replica"),

@@ -14,6 +14,7 @@ use crate::state::mesos_masters::MesosMasterChange;
 use crate::state::networks::NetworkChange;
 use crate::state::pools::PoolChange;
 use crate::state::sources::{SourceAction, SourceChange};
+use crate::state::volumes::VolumeChange;
 use crate::view::preview::PreviewSettings;
 
 impl AuditDetails for StepChange {
@@ -30,6 +31,18 @@ impl AuditDetails for ScalingChange {
                 json!({ "replicas": replicas, "for": duration.to_string() })
             }
             ScalingAction::Decide { .. } | ScalingAction::Unpin => serde_json::Value::Null,
+        }
+    }
+}
+
+impl AuditDetails for VolumeChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Reset { id, copies } => {
+                json!({ "volume": id.name, "nodes": Vec::from_iter(copies.iter().map(|copy| &copy.node)) })
+            }
+            // Path and query say all, or no request proposes it.
+            Self::Listed(_) | Self::Restored { .. } | Self::Removed { .. } => Value::Null,
         }
     }
 }

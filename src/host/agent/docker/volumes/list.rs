@@ -9,13 +9,14 @@ use futures::future::{BoxFuture, Shared};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::VolumeOperation;
 use crate::agent::docker::anonymous::{LABEL_REPLICA, LABEL_TARGET, is_generated};
 use crate::agent::docker::client::Client as Engine;
-use crate::agent::docker::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
-use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_PROJECT};
+use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
+use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY, LABEL_PROJECT};
+use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeError;
 use crate::limits::NODE_VOLUMES_MAX;
+use crate::model::volume::VolumeIdentity;
 use crate::rpc::v1::EngineVolume;
 
 /// How long a listing waits for sizes. The measurement continues for the next listing.
@@ -67,17 +68,37 @@ async fn sizes(engine: &Engine) -> Sizes {
     tokio::time::timeout(SIZES_TIMEOUT, measurement).await.unwrap_or(before)
 }
 
-impl VolumeOperation {
-    /// The volume with its name; all if that is empty.
-    pub(crate) async fn list(&self, with_sizes: bool) -> Result<Vec<EngineVolume>, RuntimeError> {
-        let engine = self.engine();
-        let found: Vec<Value> = match self.name.as_str() {
+/// Whether the creation time of a volume never changes. Before release 23, Docker gives that of the
+/// last change of its top directory.
+async fn has_creation_times(engine: &Engine) -> Result<bool, RuntimeError> {
+    let version: Value = engine.get("/version").await?;
+    let is_podman =
+        version["Components"][0]["Name"].as_str().is_some_and(|name| name.contains("Podman"));
+    let minor =
+        version["ApiVersion"].as_str().and_then(|api| api.strip_prefix("1.")?.parse::<u32>().ok());
+    Ok(is_podman || minor >= Some(42))
+}
+
+impl Docker {
+    /// The volume with this name; all if it is empty.
+    pub(in crate::docker) async fn list_volumes(
+        &self,
+        owner: &TaskOwner,
+        name: &str,
+        with_sizes: bool,
+    ) -> Result<Vec<EngineVolume>, RuntimeError> {
+        let engine = &self.engine;
+        let found: Vec<Value> = match name {
             "" => items(&engine.get::<Value>("/volumes").await?["Volumes"]).cloned().collect(),
-            _ => self.inspect().await?.into_iter().collect(),
+            _ => match engine.get(&format!("/volumes/{name}")).await {
+                Err(RuntimeError::NotFound(_)) => Vec::new(),
+                found => vec![found?],
+            },
         };
+        let is_dated = !found.is_empty() && has_creation_times(engine).await?;
         let mut volumes = Vec::new();
         for one in found {
-            volumes.extend(self.describe(&self.docker.anonymous.with_labels(one).await));
+            volumes.extend(describe(&self.anonymous.with_labels(one).await, owner, is_dated));
         }
         if volumes.len() > NODE_VOLUMES_MAX {
             return Err(RuntimeError::Refused(format!(
@@ -97,26 +118,34 @@ impl VolumeOperation {
         }
         Ok(volumes)
     }
+}
 
-    fn describe(&self, volume: &Value) -> Option<EngineVolume> {
-        let label = |key: &str| volume["Labels"][key].as_str().unwrap_or_default().to_owned();
-        let has_options = volume["Options"].as_object().is_some_and(|all| !all.is_empty());
-        Some(EngineVolume {
-            name: volume["Name"]
-                .as_str()
-                .filter(|name| !is_generated(name) || !label(LABEL_JOB).is_empty())?
-                .to_owned(),
-            of_cluster: label(LABEL_CLUSTER) == self.owner.cluster_label(),
-            node: label(LABEL_NODE),
-            owner: label(LABEL_PROJECT),
-            creator: label(LABEL_CREATOR),
-            // A named volume may have the label of the job that made it.
-            job: if label(LABEL_TARGET).is_empty() { String::new() } else { label(LABEL_JOB) },
-            replica: label(LABEL_REPLICA).parse().ok(),
-            target: label(LABEL_TARGET),
-            has_driver: volume["Driver"] != "local" || has_options,
-            mounted: false,
-            size: None,
-        })
-    }
+fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineVolume> {
+    let label = |key: &str| volume["Labels"][key].as_str().unwrap_or_default().to_owned();
+    let has_options = volume["Options"].as_object().is_some_and(|all| !all.is_empty());
+    let created = volume["CreatedAt"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
+    let identity = match label(LABEL_IDENTITY).as_str() {
+        "" => VolumeIdentity::created(created.filter(|_| is_dated).map(|at| at.as_second())),
+        id => VolumeIdentity::assigned(id),
+    };
+    Some(EngineVolume {
+        identity: identity.0,
+        process: false,
+        cluster_id: u64::from_str_radix(&label(LABEL_CLUSTER), 16).unwrap_or_default(),
+        name: volume["Name"]
+            .as_str()
+            .filter(|name| !is_generated(name) || !label(LABEL_JOB).is_empty())?
+            .to_owned(),
+        of_cluster: label(LABEL_CLUSTER) == owner.cluster_label(),
+        node: label(LABEL_NODE),
+        owner: label(LABEL_PROJECT),
+        creator: label(LABEL_CREATOR),
+        // A named volume may have the label of the job that made it.
+        job: if label(LABEL_TARGET).is_empty() { String::new() } else { label(LABEL_JOB) },
+        replica: label(LABEL_REPLICA).parse().ok(),
+        target: label(LABEL_TARGET),
+        has_driver: volume["Driver"] != "local" || has_options,
+        mounted: false,
+        size: None,
+    })
 }

@@ -11,3 +11,4 @@ mod restore;
 mod save;
 
 pub(crate) use self::operation::VolumeOperation;
+pub(crate) use self::save::ChannelWriter;

@@ -162,7 +162,8 @@ impl Read for ChannelReader {
     }
 }
 
-struct ChannelWriter(mpsc::Sender<Bytes>);
+/// Sends what a blocking thread writes.
+pub(crate) struct ChannelWriter(pub(crate) mpsc::Sender<Bytes>);
 
 impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

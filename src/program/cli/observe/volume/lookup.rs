@@ -20,6 +20,10 @@ pub(super) struct VolumeScope {
     pub(super) node: Option<NodeName>,
 }
 
+pub(super) fn not_found(name: &str) -> Failure {
+    Failure::new(Exit::NOT_FOUND, format!("volume {name} not found")).hint("orch volume ls")
+}
+
 impl VolumeScope {
     /// Fetches all pages, and warns of each node that did not answer.
     pub(super) async fn list(
@@ -92,9 +96,7 @@ impl VolumeScope {
         name: &str,
         context: &Context,
     ) -> Result<VolumeRow, Failure> {
-        self.find(name, context).await?.ok_or_else(|| {
-            Failure::new(Exit::NOT_FOUND, format!("volume {name} not found")).hint("orch volume ls")
-        })
+        self.find(name, context).await?.ok_or_else(|| not_found(name))
     }
 
     /// Refuses to delete data by a short name that could be any project's.

@@ -32,7 +32,13 @@ pub(super) async fn run(
     let shown = file.display().to_string();
     let origin = read_origin(&file)
         .map_err(|error| Failure::failed(format!("{shown}: {error}; nothing was changed")))?;
-    let (name, project, node) = match scope.find(&name, context).await? {
+    let found = scope.find(&name, context).await?;
+    let process = found.as_ref().is_some_and(|volume| volume.process);
+    let (name, project, node) = match found {
+        Some(volume) if volume.record.as_ref().is_some_and(|one| one.status == "node_removed") => {
+            let why = format!("node {} was removed; name another with --node", volume.node);
+            return Err(Failure::usage(why));
+        }
         Some(volume) => {
             if volume.name != origin.name {
                 scope.check_explicit(&name, &volume)?;
@@ -54,7 +60,8 @@ pub(super) async fn run(
         }
     };
     let call = |dry_run| {
-        let query = RestoreVolume { project: Some(project.clone()), node: node.clone(), dry_run };
+        let query =
+            RestoreVolume { project: Some(project.clone()), node: node.clone(), process, dry_run };
         ApiCall::new(Method::PUT, ["volumes", &name, "archive"]).query(&query).without_key()
     };
     // During a large upload, a refusal would only be seen as a closed connection.

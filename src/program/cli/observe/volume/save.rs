@@ -66,7 +66,10 @@ pub(super) async fn all(
             let (name, node) = (&volume.name, &volume.node);
             // The name comes from an agent, and becomes part of a path.
             super::volume_name(name).map_err(Failure::failed)?;
-            let file = directory.join(format!("{name}@{node}.tar.gz"));
+            let is_shared =
+                found.items.iter().filter(|one| (&one.name, &one.node) == (name, node)).count() > 1;
+            let kind = if is_shared && volume.process { ".process" } else { "" };
+            let file = directory.join(format!("{name}@{node}{kind}.tar.gz"));
             match to_file(volume, &file, live, context).await {
                 Ok(file) => saved.push(file),
                 Err(failure) => warn(&format!("{name} on {node}: {}", failure.message)),
@@ -138,7 +141,17 @@ async fn download(
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let VolumeRow { name, project, node, .. } = volume;
-    let query = SaveVolume { project: Some(project.clone()), node: node.clone(), live };
+    // An empty one in its place must not replace a backup.
+    if volume.is_lost() {
+        let failure = Failure::failed(format!("the data of volume {name} is no longer on {node}"));
+        return Err(failure.hint(format!("orch volume status {name}")));
+    }
+    let query = SaveVolume {
+        project: Some(project.clone()),
+        node: node.clone(),
+        process: volume.process,
+        live,
+    };
     let call =
         ApiCall::get(["volumes", name, "archive"]).query(&query).streaming("application/gzip");
     let mut chunks = byte_stream(context.client.send(call).await?);

@@ -19,6 +19,7 @@ use crate::planner::{PlanInputs, PlanScope, desired_replicas, plan};
 use crate::series::names::{INSTANCE, REPLICA};
 use crate::state::projects::PlacementBlock;
 use crate::state::runs::Run;
+use crate::state::volumes::VolumeWait;
 use crate::state::{Job, State};
 use crate::view::anomaly;
 use crate::view::reason::Render as _;
@@ -343,4 +344,16 @@ pub(super) fn anomalies(input: &RuleInput) -> Vec<Condition> {
         }
     }
     found
+}
+
+pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
+    input.each_job(&|id, job| {
+        let mut waits = input.state.volume_waits(id, job).into_iter();
+        let wait = waits.find(|wait| matches!(wait, VolumeWait::Missing { .. }))?;
+        Some(Condition::of_job(id).describe(
+            &format!("{id}: {wait}"),
+            "Restore the volume from a backup, or reset it to start without its data",
+            &format!("orch status {}", full_name(id)),
+        ))
+    })
 }

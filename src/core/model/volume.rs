@@ -1,0 +1,264 @@
+//! Named volumes that the cluster keeps records of: those whose data is on a node's own disk.
+
+use serde::{Deserialize, Serialize};
+
+use super::allocation::Allocation;
+use super::job::{
+    JobKind, JobSpec, MountOptions, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
+};
+use super::name::{NodeName, ProjectName};
+use super::project::ISOLATED_VOLUME;
+use super::sparse::static_default;
+
+/// The name prefix of the further copies that a node has of a volume with `per_replica`. No job can
+/// use it.
+pub const FURTHER_COPY: &str = "orch-copy-";
+
+/// Identifies a volume. Containers and processes don't see each other's.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct VolumeId {
+    /// Its name in the engine, or in the agent's directory.
+    pub name: String,
+    pub is_process: bool,
+}
+
+impl VolumeId {
+    /// The name of the copy with this number on a node.
+    pub fn copy_name(&self, number: u32) -> String {
+        match number {
+            0 => self.name.clone(),
+            _ => format!("{FURTHER_COPY}{number}.{}", self.name),
+        }
+    }
+
+    /// The reverse: the volume and the number of a copy.
+    pub fn of_copy(name: &str, is_process: bool) -> (Self, u32) {
+        let parts = name.strip_prefix(FURTHER_COPY).and_then(|rest| rest.split_once('.'));
+        let parts = parts.and_then(|(number, name)| Some((name, number.parse().ok()?)));
+        let (name, number) = parts.unwrap_or((name, 0));
+        (Self { name: name.to_owned(), is_process }, number)
+    }
+}
+
+/// Distinguishes a copy from a later one of the same name. Empty if it is not known.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct VolumeIdentity(pub String);
+
+impl VolumeIdentity {
+    const ASSIGNED: &str = "id:";
+    const UNDATED: &str = "undated";
+
+    /// That of a copy which an agent has given an ID.
+    pub fn assigned(id: &str) -> Self {
+        Self(format!("{}{id}", Self::ASSIGNED))
+    }
+
+    /// That of any other, with its creation time in seconds if its engine knows it.
+    pub fn created(seconds: Option<i64>) -> Self {
+        Self(seconds.map_or(Self::UNDATED.to_owned(), |seconds| format!("created:{seconds}")))
+    }
+
+    /// Whether an agent has given it, so that no other copy has it.
+    pub fn is_assigned(&self) -> bool {
+        self.0.starts_with(Self::ASSIGNED)
+    }
+
+    /// Whether both are known to be those of different copies.
+    pub fn differs_from(&self, other: &Self) -> bool {
+        let both = [self.0.as_str(), other.0.as_str()];
+        // An upgrade of the engine makes creation times known.
+        let is_comparable =
+            !both.contains(&Self::UNDATED) || self.is_assigned() || other.is_assigned();
+        self != other && !both.contains(&"") && is_comparable
+    }
+}
+
+/// The copy of a volume that an allocation mounts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeGrant {
+    pub id: VolumeId,
+    /// Which of the copies on its node.
+    pub number: u32,
+    pub writes: bool,
+    /// The copy has to exist, and be this one; none: it may be created.
+    pub expected: Option<VolumeIdentity>,
+}
+
+static_default!(Vec<VolumeGrant>, Vec::new());
+
+/// What has happened to a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum VolumeEvent {
+    /// It is gone or is another, or its node was removed.
+    Missing,
+    /// A node has listed one that was missing, or not known.
+    Found,
+    Restored,
+    Removed,
+    Reset,
+    /// The nodes that replicas waited for have listed their volumes.
+    Listed,
+}
+
+impl Allocation {
+    /// Its copy of a volume.
+    pub fn grant_of(&self, id: &VolumeId) -> Option<&VolumeGrant> {
+        self.grant.volumes.iter().find(|grant| grant.id == *id)
+    }
+
+    /// Gives the volumes of a task, which has the names of an isolated project already, the names
+    /// of its copies.
+    pub fn name_copies(&self, task: &mut TaskSpec) {
+        for place in 0..task.volumes.len() {
+            let id = task.volume_of(&task.volumes[place], None);
+            if let Some(grant) = id.and_then(|id| self.grant_of(&id)) {
+                task.volumes[place].source = VolumeSource::Named(grant.id.copy_name(grant.number));
+            }
+        }
+    }
+}
+
+/// How a job uses a volume, over all its mounts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeUse {
+    pub id: VolumeId,
+    pub writes: bool,
+    pub is_disposable: bool,
+    pub is_per_replica: bool,
+    pub has_many_writers: bool,
+}
+
+impl MountOptions {
+    /// Whether the data may be elsewhere than on the node.
+    pub fn has_driver(&self) -> bool {
+        self.driver.as_ref().is_some_and(|driver| driver != "local") || !self.driver_opts.is_empty()
+    }
+
+    /// Whether it has a key that only the cluster reads, and neither agent nor engine.
+    pub fn has_cluster_keys(&self) -> bool {
+        self.disposable || self.per_replica || self.many_writers
+    }
+
+    /// Without those.
+    pub fn without_cluster_keys(&self) -> Self {
+        Self { disposable: false, per_replica: false, many_writers: false, ..self.clone() }
+    }
+}
+
+impl TaskSpec {
+    /// Whether a mount is a named volume, or a directory of the host that was made for it.
+    pub fn has_local_data_at(&self, mount: &VolumeMount) -> bool {
+        match mount.source {
+            VolumeSource::Named(_) => true,
+            VolumeSource::Path(_) => {
+                let how = self.options.mounts.get(&mount.target);
+                !mount.read_only && how.is_some_and(|how| how.create.is_some())
+            }
+            VolumeSource::Tmpfs | VolumeSource::Own => false,
+        }
+    }
+
+    /// The volume of a mount, if that is a named one. `isolated`: its project, if that is isolated.
+    pub fn volume_of(
+        &self,
+        mount: &VolumeMount,
+        isolated: Option<&ProjectName>,
+    ) -> Option<VolumeId> {
+        let VolumeSource::Named(name) = &mount.source else { return None };
+        let is_external = self.options.mounts.get(&mount.target).is_some_and(|how| how.external);
+        let name = match isolated.filter(|_| !is_external) {
+            Some(project) => format!("{ISOLATED_VOLUME}{project}.{name}"),
+            None => name.clone(),
+        };
+        Some(VolumeId { name, is_process: self.runtime == TaskRuntime::Process })
+    }
+
+    /// Changes the options of its mounts, and drops those that are then empty.
+    pub fn edit_mounts(&mut self, edit: impl Fn(&mut MountOptions)) {
+        self.options.mounts.values_mut().for_each(edit);
+        self.options.mounts.retain(|_, how| *how != MountOptions::default());
+    }
+}
+
+impl JobSpec {
+    /// Its named volumes without a driver. Where its mounts disagree, the safer value holds.
+    pub fn volume_uses(&self, is_isolated: bool) -> Vec<VolumeUse> {
+        let usual = MountOptions::default();
+        let mut uses: Vec<VolumeUse> = Vec::new();
+        let mut with_driver = Vec::new();
+        for task in &self.tasks {
+            for mount in &task.volumes {
+                let Some(id) = task.volume_of(mount, is_isolated.then_some(&self.project)) else {
+                    continue;
+                };
+                let how = task.options.mounts.get(&mount.target).unwrap_or(&usual);
+                if how.has_driver() {
+                    with_driver.push(id);
+                } else if let Some(known) = uses.iter_mut().find(|known| known.id == id) {
+                    known.writes |= !mount.read_only;
+                    known.is_disposable &= how.disposable;
+                    known.is_per_replica |= how.per_replica;
+                    known.has_many_writers &= how.many_writers;
+                } else {
+                    uses.push(VolumeUse {
+                        id,
+                        writes: !mount.read_only,
+                        is_disposable: how.disposable,
+                        is_per_replica: how.per_replica,
+                        has_many_writers: how.many_writers,
+                    });
+                }
+            }
+        }
+        uses.retain(|one| !with_driver.contains(&one.id));
+        uses
+    }
+
+    /// Whether it runs one replica at a time.
+    pub fn runs_alone(&self) -> bool {
+        match self.kind {
+            JobKind::Service { replicas } => {
+                self.autoscale.as_ref().map_or(replicas, |policy| policy.max) <= 1
+            }
+            JobKind::Batch { completions, parallelism, .. } => completions.min(parallelism) <= 1,
+            JobKind::Workflow => true,
+            JobKind::System | JobKind::Framework => false,
+        }
+    }
+}
+
+/// The commands that let the jobs of a lost copy run again.
+pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: bool) -> String {
+    let project =
+        if *project == ProjectName::default() { String::new() } else { format!(" -p {project}") };
+    let to = if is_on_node { node.as_str() } else { "NODE" };
+    format!(
+        "restore it with: orch volume restore {name} FILE --node {to}{project}; or start without \
+         its data: orch volume reset {name} --node {node}{project}"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identities_only_differ_if_both_are_known() {
+        let assigned = VolumeIdentity::assigned;
+        let created = VolumeIdentity::created;
+        for (one, other, differs) in [
+            (assigned("a"), assigned("a"), false),
+            (assigned("a"), assigned("b"), true),
+            (assigned("a"), created(Some(1)), true),
+            (assigned("a"), created(None), true),
+            (assigned("a"), VolumeIdentity::default(), false),
+            (created(Some(1)), created(Some(2)), true),
+            (created(Some(1)), created(None), false),
+        ] {
+            assert_eq!([one.differs_from(&other), other.differs_from(&one)], [differs; 2]);
+        }
+    }
+}

@@ -1,0 +1,576 @@
+//! Where a replica has to run because of its data, or why it has to wait. The planner asks this,
+//! and apply asks again.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::table::{CopyId, CopyStatus, RecordOrigin, Volume};
+use crate::model::allocation::Allocation;
+use crate::model::job::{JobKind, JobSpec, VolumeSource};
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::node::NodeState;
+use crate::model::resources::ByteSize;
+use crate::model::source::ItemKey;
+use crate::model::volume::{VolumeGrant, VolumeId, VolumeUse, remedies};
+use crate::model::workflow::StepAction;
+use crate::state::format::FOURTH;
+use crate::state::{Job, State};
+
+/// Copies in one message.
+const COPIES_LISTED: usize = 5;
+
+/// Why a replica can run nowhere because of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeWait {
+    /// This node has to list its volumes first.
+    Listing { volume: String, node: NodeName },
+    /// Its copy is gone.
+    Missing { volume: String, project: ProjectName, node: NodeName, status: &'static str },
+    /// It has several copies, each in words, and none is the job's.
+    Choice { volume: String, copies: Vec<String>, more: usize },
+    /// Its volumes are on different nodes.
+    Split { volume: String, node: NodeName, other: NodeName },
+    /// A job that is about to end still writes to it.
+    InUse { volume: String, job: String },
+}
+
+impl VolumeWait {
+    /// The API's `reason_code`.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Listing { .. } => "volume_unknown",
+            Self::Missing { .. } => "volume_missing",
+            Self::Choice { .. } => "volume_ambiguous",
+            Self::Split { .. } => "volumes_apart",
+            Self::InUse { .. } => "volume_in_use",
+        }
+    }
+}
+
+impl fmt::Display for VolumeWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Listing { volume, node } => write!(
+                f,
+                "waiting for {node} to list its volumes, since it may have {volume}; check its \
+                 agent and its engine, or if it is gone for good: orch node remove {node}"
+            ),
+            Self::Missing { volume, project, node, status } => {
+                let remedies = remedies(volume, node, project, *status != "node_removed");
+                match *status {
+                    "node_removed" => write!(f, "volume {volume} was on {node}, which was removed"),
+                    "replaced" => {
+                        write!(f, "volume {volume} on {node} is not the one with its data")
+                    }
+                    _ => write!(f, "volume {volume} is missing on {node}"),
+                }?;
+                write!(f, "; {remedies}")
+            }
+            Self::Choice { volume, copies, more } => {
+                write!(f, "volume {volume} has several copies: {}", copies.join("; "))?;
+                if *more > 0 {
+                    write!(f, "; and {more} more")?;
+                }
+                write!(
+                    f,
+                    "; choose one with placement.require: [\"node.name == NODE\"], or remove the \
+                     others: orch volume rm {volume} --node NODE"
+                )
+            }
+            Self::Split { volume, node, other } => write!(
+                f,
+                "volume {volume} is on {node}, and its other data on {other}; bring them together, \
+                 see: orch help volumes"
+            ),
+            Self::InUse { volume, job } => {
+                write!(f, "waiting for {job} to end, which still writes to volume {volume}")
+            }
+        }
+    }
+}
+
+/// A replica, as far as its volumes are concerned.
+#[derive(Clone, Copy)]
+pub(super) struct Replica<'r> {
+    pub(super) job: &'r JobId,
+    pub(super) spec: &'r JobSpec,
+    /// Its number; 0 for all runs and steps that take turns on one copy.
+    pub(super) slot: u32,
+}
+
+impl<'r> Replica<'r> {
+    /// `index` may be `u32::MAX`, for any further replica.
+    pub(super) fn new(job: &'r JobId, spec: &'r JobSpec, index: u32) -> Self {
+        let is_numbered = matches!(spec.kind, JobKind::Service { .. }) && index != u32::MAX;
+        Self { job, spec, slot: if spec.runs_alone() && !is_numbered { 0 } else { index } }
+    }
+
+    /// Whether all replicas of its job have the same copy.
+    fn needs_the_one_copy(&self, mount: &VolumeUse) -> bool {
+        let placement = &self.spec.placement;
+        self.spec.runs_alone()
+            || (!mount.writes && placement.with.is_empty())
+            || (placement.together.is_some() && !mount.is_per_replica)
+    }
+}
+
+impl Volume {
+    /// Whether a replica may start without its data: only if all its jobs say so.
+    pub(super) fn is_disposable_for(&self, job: &JobId, mount: &VolumeUse) -> bool {
+        mount.is_disposable && self.users.iter().all(|(id, user)| id == job || user.is_disposable)
+    }
+
+    fn binds(&self, job: &JobId, spec: &JobSpec, mount: &VolumeUse) -> bool {
+        let is_service = matches!(spec.kind, JobKind::Service { .. });
+        !self.is_disposable_for(job, mount) && (is_service || !self.is_scattered())
+    }
+}
+
+impl State {
+    /// The volumes of a job that have a record, or get one.
+    pub fn volume_uses(&self, spec: &JobSpec) -> Vec<VolumeUse> {
+        if self.format() < FOURTH || !spec.has_local_data() {
+            return Vec::new();
+        }
+        let is_isolated =
+            self.projects.get(&spec.project).is_some_and(|own| own.isolated_as().is_some());
+        let mut uses = spec.volume_uses(is_isolated);
+        uses.retain(|one| self.volumes.get(&one.id).is_none_or(|volume| !volume.has_driver));
+        uses
+    }
+
+    /// Whether a job has data that no record covers, so that its replicas stay where they first ran.
+    pub fn has_home(&self, spec: &JobSpec) -> bool {
+        if !spec.has_local_data() || spec.kind == JobKind::System {
+            return false;
+        }
+        let uses = self.volume_uses(spec);
+        let is_isolated = self.isolated_as(&spec.id()).is_some();
+        spec.tasks.iter().any(|task| {
+            task.volumes.iter().any(|mount| match &mount.source {
+                VolumeSource::Named(_) => {
+                    let id = task.volume_of(mount, is_isolated.then_some(&spec.project));
+                    uses.iter().all(|one| Some(&one.id) != id.as_ref())
+                }
+                _ => task.has_local_data_at(mount),
+            })
+        })
+    }
+
+    /// Whether the replicas of a job can't leave their nodes.
+    pub fn stays_with_data(&self, id: &JobId, spec: &JobSpec) -> bool {
+        let binds = |mount: &VolumeUse| match self.volumes.get(&mount.id) {
+            Some(volume) => volume.binds(id, spec, mount),
+            None => !mount.is_disposable,
+        };
+        self.has_home(spec) || self.volume_uses(spec).iter().any(binds)
+    }
+
+    /// Whether data that has to be kept is on a node.
+    pub fn has_data_on(&self, node: &NodeName) -> bool {
+        self.volume_on(node).is_some()
+            || self.jobs().any(|(_, job)| {
+                job.homes.values().any(|home| home == node) && self.keeps_homes(job.spec())
+            })
+    }
+
+    /// Whether the homes of a job say where data is, which its records don't.
+    pub fn keeps_homes(&self, spec: &JobSpec) -> bool {
+        self.format() < FOURTH || self.has_home(spec)
+    }
+
+    /// A volume whose copy on a node has to be kept.
+    pub fn volume_on(&self, node: &NodeName) -> Option<&VolumeId> {
+        let mut all = self.volumes.on(node).filter(|(_, volume)| !volume.is_scattered());
+        let found = all.find(|(_, volume)| {
+            volume.on(node).any(|(id, copy)| volume.is_kept(id, copy) && !copy.is_gone())
+        });
+        found.map(|(id, _)| id)
+    }
+
+    /// The only node on which a replica may run; none: any. `index` may be `u32::MAX`, for a further
+    /// one.
+    ///
+    /// # Errors
+    /// It may run nowhere.
+    pub fn data_node(
+        &self,
+        id: &JobId,
+        spec: &JobSpec,
+        index: u32,
+    ) -> Result<Option<&NodeName>, VolumeWait> {
+        if !spec.has_local_data() || spec.kind == JobKind::System {
+            return Ok(None);
+        }
+        let copies = self.bound_copies(Replica::new(id, spec, index))?;
+        let home = || self.job(id)?.homes.get(&index).filter(|_| self.has_home(spec));
+        Ok(copies.first().map(|(_, copy)| &copy.node).or_else(home))
+    }
+
+    /// Why the replicas or steps of a job could not start now.
+    pub fn volume_waits(&self, id: &JobId, job: &Job) -> Vec<VolumeWait> {
+        let spec = job.spec();
+        let indices = if spec.has_local_data() { 0..job.replicas() } else { 0..0 };
+        let steps = spec.workflow.iter().flat_map(|workflow| &workflow.steps);
+        let steps = steps.filter_map(|step| match &step.action {
+            StepAction::Task(task) => Some((&*task.spec, 0)),
+            _ => None,
+        });
+        let all = indices.map(|index| (&**spec, index)).chain(steps);
+        all.filter_map(|(spec, index)| self.data_node(id, spec, index).err()).collect()
+    }
+
+    /// The copies that a replica has to have, all on one node.
+    pub(super) fn bound_copies(
+        &self,
+        replica: Replica<'_>,
+    ) -> Result<Vec<(VolumeId, &CopyId)>, VolumeWait> {
+        let mut bound: Vec<(VolumeId, &CopyId)> = Vec::new();
+        let mut choices = Vec::new();
+        for mount in self.volume_uses(replica.spec) {
+            choices.push((self.candidates(replica, &mount)?, mount));
+        }
+        // One volume's node decides between the copies of another.
+        choices.sort_by_key(|(copies, _)| copies.len());
+        for (mut copies, mount) in choices {
+            let Some(volume) = self.volumes.get(&mount.id) else { continue };
+            let node = bound.first().map(|(_, copy)| &copy.node);
+            if copies.iter().any(|copy| Some(&copy.node) == node) {
+                copies.retain(|copy| Some(&copy.node) == node);
+            }
+            let copy = match copies[..] {
+                [] => continue,
+                [only] => only,
+                _ => self
+                    .chosen(replica.spec, &copies)
+                    .ok_or_else(|| choice(&mount.id, volume, &copies, &replica.job.project))?,
+            };
+            let name = mount.id.copy_name(copy.number);
+            if let status @ ("missing" | "replaced" | "node_removed") =
+                self.copy_status(volume, copy)
+            {
+                let project = replica.job.project.clone();
+                return Err(VolumeWait::Missing {
+                    volume: name,
+                    project,
+                    node: copy.node.clone(),
+                    status,
+                });
+            }
+            if let Some(other) = node.filter(|node| **node != copy.node) {
+                return Err(VolumeWait::Split {
+                    volume: name,
+                    node: copy.node.clone(),
+                    other: other.clone(),
+                });
+            }
+            if let Some(job) = self.departing_writer(replica, &mount, volume, copy) {
+                let job = job_in_words(job, &replica.job.project);
+                return Err(VolumeWait::InUse { volume: name, job });
+            }
+            bound.push((mount.id, copy));
+        }
+        Ok(bound)
+    }
+
+    /// The status of a copy in the API.
+    pub fn copy_status(&self, volume: &Volume, copy: &CopyId) -> &'static str {
+        let status = volume.copies.get(copy).map(|copy| copy.status).unwrap_or_default();
+        match (self.node(&copy.node), status) {
+            (None, _) => "node_removed",
+            (_, CopyStatus::Missing) => "missing",
+            (_, CopyStatus::Replaced) => "replaced",
+            (Some(node), _) if node.state != NodeState::Ready => "unreachable",
+            (_, CopyStatus::New) => "new",
+            (_, CopyStatus::Present) => "present",
+        }
+    }
+
+    /// The copies of a volume of which a replica needs one; empty if it may begin a new one.
+    fn candidates(
+        &self,
+        replica: Replica<'_>,
+        mount: &VolumeUse,
+    ) -> Result<Vec<&CopyId>, VolumeWait> {
+        let record = self.volumes.get(&mount.id);
+        if !record.map_or(!mount.is_disposable, |one| one.binds(replica.job, replica.spec, mount)) {
+            return Ok(Vec::new());
+        }
+        let is_doubtful = record.is_some_and(|one| one.origin == RecordOrigin::Snapshot);
+        let user = record.and_then(|volume| volume.users.get(replica.job));
+        let own = user.and_then(|user| user.copy_of(replica.slot, mount.is_per_replica));
+        if let Some(node) =
+            (own.is_none() || is_doubtful).then(|| self.awaited_node(is_doubtful)).flatten()
+        {
+            return Err(VolumeWait::Listing { volume: mount.id.name.clone(), node: node.clone() });
+        }
+        let Some(volume) = record else { return Ok(Vec::new()) };
+        let needs_one = replica.needs_the_one_copy(mount);
+        let own = own.filter(|_| !(is_doubtful && replica.spec.runs_alone()));
+        if let Some(own) = own {
+            return Ok(vec![self.restored_instead(replica, &mount.id, volume, own).unwrap_or(own)]);
+        }
+        if !needs_one {
+            return Ok(Vec::from_iter(self.inherited(replica, mount, volume)));
+        }
+        let of_job: BTreeSet<_> = user.iter().flat_map(|user| user.replicas.values()).collect();
+        if !of_job.is_empty() && !is_doubtful {
+            return Ok(of_job.into_iter().filter(|_| !mount.is_per_replica).collect());
+        }
+        let copies = volume.copies.iter().filter(|(id, copy)| {
+            volume.is_kept(id, copy)
+                || (!copy.is_disposable && self.holders(&mount.id, id).next().is_some())
+        });
+        Ok(copies.map(|(id, _)| id).collect())
+    }
+
+    /// A node that has yet to list its volumes, and is ready, or else may be anything.
+    pub(super) fn awaited_node(&self, in_any_state: bool) -> Option<&NodeName> {
+        let is_ready =
+            |name: &NodeName| self.node(name).is_some_and(|node| node.state == NodeState::Ready);
+        self.volumes.awaited.iter().find(|name| in_any_state || is_ready(name))
+    }
+
+    /// The only one of these copies whose node the job's constraints allow.
+    fn chosen<'c>(&self, spec: &JobSpec, copies: &[&'c CopyId]) -> Option<&'c CopyId> {
+        let mut allowed = copies.iter().filter(|copy| {
+            let rules = &spec.placement.require;
+            // Without a constraint, the loss of a node would make the choice.
+            self.node(&copy.node)
+                .map_or(rules.is_empty(), |node| rules.iter().all(|rule| rule.holds(node)))
+        });
+        allowed.next().filter(|_| allowed.next().is_none()).copied()
+    }
+
+    /// The copy to which an operator moves a replica that does not run: one that was restored, on
+    /// the only node that its constraints now allow.
+    fn restored_instead<'v>(
+        &self,
+        replica: Replica<'_>,
+        id: &VolumeId,
+        volume: &'v Volume,
+        own: &'v CopyId,
+    ) -> Option<&'v CopyId> {
+        if replica.spec.placement.require.is_empty() {
+            return None;
+        }
+        let restored =
+            volume.copies.iter().filter(|(other, copy)| copy.is_restored && *other != own);
+        let copies: Vec<_> = restored.map(|(other, _)| other).chain([own]).collect();
+        let runs = || self.holders(id, own).any(|alloc| alloc.job == *replica.job);
+        self.chosen(replica.spec, &copies).filter(|_| !runs())
+    }
+
+    /// The copy that the replica with the same number had in a job that is gone or about to be, as
+    /// after a change of its name.
+    fn inherited<'v>(
+        &self,
+        replica: Replica<'_>,
+        mount: &VolumeUse,
+        volume: &'v Volume,
+    ) -> Option<&'v CopyId> {
+        let former = volume.users.iter().filter(|(id, user)| {
+            *id != replica.job
+                && user.writes
+                && (self.job(id).is_none_or(|job| !job.active()) || self.is_departing(id))
+        });
+        let copies: BTreeSet<_> =
+            former.filter_map(|(_, user)| user.replicas.get(&replica.slot)).collect();
+        let is_taken = |copy: &CopyId| {
+            mount.is_per_replica && volume.users.get(replica.job).is_some_and(|user| user.has(copy))
+        };
+        copies.first().copied().filter(|copy| copies.len() == 1 && !is_taken(copy))
+    }
+
+    /// Whether the commit of a job's source no longer has it, or that is not known yet.
+    fn is_departing(&self, id: &JobId) -> bool {
+        let owner = self.sources.owner(&id.project, &ItemKey::Job(id.name.clone()));
+        owner.is_some_and(|(source, item)| {
+            item.orphaned || self.sources.get(source).is_some_and(|one| one.running().is_some())
+        })
+    }
+
+    /// The job from which a writer takes a copy over, while that still runs.
+    fn departing_writer(
+        &self,
+        replica: Replica<'_>,
+        mount: &VolumeUse,
+        volume: &Volume,
+        copy: &CopyId,
+    ) -> Option<&JobId> {
+        if !mount.writes || mount.has_many_writers {
+            return None;
+        }
+        let is_new = !volume.users.contains_key(replica.job);
+        let mut others = self.holders(&mount.id, copy).filter(|alloc| {
+            alloc.job != *replica.job && alloc.grant_of(&mount.id).is_some_and(|grant| grant.writes)
+        });
+        let found = others.find(|alloc| {
+            self.job(&alloc.job).is_none_or(|job| !job.active())
+                || (is_new && self.is_departing(&alloc.job))
+        });
+        found.map(|alloc| &alloc.job)
+    }
+
+    /// The allocations that have a copy, and have not ended.
+    pub fn holders<'s>(
+        &'s self,
+        id: &VolumeId,
+        copy: &CopyId,
+    ) -> impl Iterator<Item = &'s Allocation> + use<'s> {
+        let id = id.clone();
+        let number = copy.number;
+        let allocs = self.allocs_on_node.get(&copy.node).into_iter().flatten();
+        allocs.filter_map(|alloc| self.allocs.get(alloc)).map(|alloc| &**alloc).filter(
+            move |alloc| {
+                !alloc.ended() && alloc.grant_of(&id).is_some_and(|grant| grant.number == number)
+            },
+        )
+    }
+
+    /// The nodes with a copy that no replica of a job has; a node once for each.
+    pub fn unused_copies(&self, id: &JobId, spec: &JobSpec) -> Vec<&NodeName> {
+        let uses = if spec.kind == JobKind::System { Vec::new() } else { self.volume_uses(spec) };
+        let each = uses.iter().filter_map(|mount| {
+            let volume = self.volumes.get(&mount.id).filter(|one| one.binds(id, spec, mount))?;
+            let taken: BTreeSet<_> =
+                volume.users.get(id).iter().flat_map(|user| user.replicas.values()).collect();
+            let unused = volume.kept_copies().filter(|(copy, known)| {
+                !known.is_gone()
+                    && (mount.is_per_replica || copy.number == 0)
+                    && !taken.contains(copy)
+                    && !self.holders(&mount.id, copy).any(|alloc| alloc.job == *id)
+            });
+            Some(unused.map(|(copy, _)| &copy.node).collect::<Vec<_>>())
+        });
+        each.max_by_key(Vec::len).unwrap_or_default()
+    }
+
+    /// The copies that a replica gets on a node; none if it may not run there.
+    pub fn volume_grants(
+        &self,
+        id: &JobId,
+        spec: &JobSpec,
+        index: u32,
+        node: &NodeName,
+    ) -> Option<Vec<VolumeGrant>> {
+        if self.data_node(id, spec, index).ok()?.is_some_and(|only| only != node) {
+            return None;
+        }
+        Some(self.grants_on(Replica::new(id, spec, index), node))
+    }
+
+    pub(super) fn grants_on(&self, replica: Replica<'_>, node: &NodeName) -> Vec<VolumeGrant> {
+        let uses = self.volume_uses(replica.spec);
+        let is_bound = !uses.is_empty() && replica.spec.kind != JobKind::System;
+        let bound = is_bound.then(|| self.bound_copies(replica).ok()).flatten().unwrap_or_default();
+        // An app from before format 4 does not have `per_replica`.
+        let is_wiped = |volume: &Volume| {
+            let first = volume.on(node).next().filter(|_| replica.spec.is_from_marathon());
+            first.is_some_and(|(_, copy)| copy.is_disposable)
+        };
+        let grant = |mount: VolumeUse| {
+            let own = bound.iter().find(|(id, copy)| *id == mount.id && copy.node == *node);
+            let number = match (own, self.volumes.get(&mount.id)) {
+                (Some((_, copy)), _) => copy.number,
+                (None, Some(volume)) if is_bound && (mount.is_per_replica || is_wiped(volume)) => {
+                    self.free_number(replica, &mount, volume, node)
+                }
+                (None, _) => 0,
+            };
+            VolumeGrant { id: mount.id, number, writes: mount.writes, expected: None }
+        };
+        let mut grants: Vec<_> = uses.into_iter().map(grant).collect();
+        self.expect_identities(&mut grants, node);
+        grants
+    }
+
+    /// The first copy on a node that no other replica has, and that is neither wiped nor gone.
+    fn free_number(
+        &self,
+        replica: Replica<'_>,
+        mount: &VolumeUse,
+        volume: &Volume,
+        node: &NodeName,
+    ) -> u32 {
+        let is_cache = volume.is_disposable_for(replica.job, mount);
+        let is_free = |number: &u32| {
+            let id = CopyId { node: node.clone(), number: *number };
+            volume.copies.get(&id).is_none_or(|copy| {
+                (is_cache || !(copy.is_disposable || copy.is_gone()))
+                    && !volume.users.get(replica.job).is_some_and(|user| user.has(&id))
+                    && !self.holders(&mount.id, &id).any(|alloc| alloc.job == *replica.job)
+            })
+        };
+        (0..u32::MAX).find(is_free).unwrap_or_default()
+    }
+
+    /// Sets what the agent has to find before each start.
+    pub fn expect_identities(&self, grants: &mut [VolumeGrant], node: &NodeName) {
+        for grant in grants {
+            let id = CopyId { node: node.clone(), number: grant.number };
+            let copy = self.volumes.get(&grant.id).and_then(|volume| volume.copies.get(&id));
+            let copy = copy.filter(|copy| !copy.is_disposable && copy.status != CopyStatus::New);
+            grant.expected = copy.map(|copy| copy.identity.clone());
+        }
+    }
+
+    /// The first volume that a framework's task would miss on a node. Frameworks choose their nodes
+    /// and number no replicas, so that only a task beside another may begin a new copy.
+    pub(crate) fn volume_elsewhere(
+        &self,
+        job: &JobId,
+        spec: &JobSpec,
+        node: &NodeName,
+    ) -> Option<(String, &NodeName)> {
+        self.volume_uses(spec).into_iter().find_map(|mount| {
+            let volume = self.volumes.get(&mount.id).filter(|one| one.binds(job, spec, &mount))?;
+            let has_sibling =
+                mount.writes && self.live_of(job).any(|alloc| alloc.grant_of(&mount.id).is_some());
+            if has_sibling || volume.kept_copies().any(|(copy, _)| copy.node == *node) {
+                return None;
+            }
+            Some((mount.id.name, &volume.kept_copies().next()?.0.node))
+        })
+    }
+}
+
+/// A job in a message for a project, which may not see the names of another's.
+pub fn job_in_words(job: &JobId, reader: &ProjectName) -> String {
+    if job.project == *reader {
+        job.to_string()
+    } else {
+        format!("a job of project {}", job.project)
+    }
+}
+
+fn choice(id: &VolumeId, volume: &Volume, copies: &[&CopyId], reader: &ProjectName) -> VolumeWait {
+    let describe = |id: &&CopyId| {
+        let copy = volume.copies.get(id).cloned().unwrap_or_default();
+        let size = match copy.size {
+            _ if copy.is_gone() => "missing".to_owned(),
+            Some(size) => ByteSize(size).to_string(),
+            None => "size unknown".to_owned(),
+        };
+        let used = match copy.last_write {
+            Some(last) => {
+                format!(
+                    "last written by {} from {}",
+                    job_in_words(&last.job, reader),
+                    last.at.to_rfc3339()
+                )
+            }
+            None if copy.is_restored => "restored, not used since".to_owned(),
+            None if volume.origin == RecordOrigin::Snapshot => {
+                "not used before the snapshot, so it may be the newest".to_owned()
+            }
+            None => "last use unknown".to_owned(),
+        };
+        format!("on {} ({size}, {used})", id.node)
+    };
+    VolumeWait::Choice {
+        volume: id.name.clone(),
+        copies: copies.iter().take(COPIES_LISTED).map(describe).collect(),
+        more: copies.len().saturating_sub(COPIES_LISTED),
+    }
+}

@@ -1,0 +1,333 @@
+//! The commands for volumes: what a node has listed, and what an operator has done.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
+use crate::model::name::{NodeName, ProjectName};
+use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
+use crate::state::format::FOURTH;
+use crate::state::table::Change;
+use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
+
+/// A change of the records of volumes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeChange {
+    /// A node has listed its volumes.
+    Listed(VolumeListing),
+    /// An operator has restored a copy. It takes the place of one that is gone.
+    Restored { node: NodeName, volume: FoundVolume },
+    /// An operator has removed a copy.
+    Removed { id: VolumeId, copy: CopyId },
+    /// An operator gives up the data of copies that are gone.
+    Reset { id: VolumeId, copies: Vec<CopyId> },
+}
+
+/// The volumes of a node at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeListing {
+    pub node: NodeName,
+    pub agent_id: u64,
+    /// A log index from before that moment.
+    pub since: u64,
+    /// Whether it has all volumes of containers.
+    pub has_containers: bool,
+    /// Whether it has all volumes of processes.
+    pub has_processes: bool,
+    pub volumes: Vec<FoundVolume>,
+}
+
+/// A copy on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundVolume {
+    pub id: VolumeId,
+    pub number: u32,
+    /// Its project, if it has no record yet.
+    pub project: ProjectName,
+    pub identity: VolumeIdentity,
+    pub size: Option<u64>,
+    pub has_driver: bool,
+}
+
+impl From<VolumeChange> for Command {
+    fn from(change: VolumeChange) -> Self {
+        Self::ChangeVolumes(Box::new(change))
+    }
+}
+
+impl Change for VolumeChange {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Listed(_) => "list_volumes",
+            Self::Restored { .. } => "restore_volume",
+            Self::Removed { .. } => "remove_volume",
+            Self::Reset { .. } => "reset_volume",
+        }
+    }
+
+    fn format(&self) -> u32 {
+        FOURTH
+    }
+
+    fn base_work(&self, state: &State) -> u64 {
+        let rows = |id: &VolumeId| state.volumes.get(id).map_or(0, |one| one.copies.len()) as u64;
+        let work = |id: &VolumeId| cost::ALLOCATION + rows(id) * cost::LOOKUP;
+        match self {
+            Self::Listed(listing) => {
+                let known = state.volumes.on(&listing.node).map(|(id, _)| work(id));
+                known.chain(listing.volumes.iter().map(|found| work(&found.id))).sum()
+            }
+            Self::Restored { volume: FoundVolume { id, .. }, .. } | Self::Removed { id, .. } => {
+                work(id)
+            }
+            Self::Reset { id, copies } => work(id) * copies.len() as u64,
+        }
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        match self {
+            Self::Listed(listing) => return context.record_listing(listing),
+            Self::Restored { node, volume } => context.record_restore(node, volume),
+            Self::Removed { id, copy } => context.forget_copy(id, copy, VolumeEvent::Removed),
+            Self::Reset { id, copies } => {
+                context.state.check_reset(id, copies)?;
+                copies.iter().for_each(|copy| context.reset_copy(id, copy));
+            }
+        }
+        context.state.volumes.changed = context.stamp.index;
+        Ok(Reply::Done)
+    }
+}
+
+impl State {
+    /// The copies of a volume that are gone, or whose node was removed.
+    pub fn lost_copies(&self, id: &VolumeId) -> Vec<CopyId> {
+        let copies = self.volumes.get(id).into_iter().flat_map(|volume| &volume.copies);
+        let lost = copies.filter(|(id, copy)| copy.is_gone() || self.node(&id.node).is_none());
+        lost.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Only what is known to be gone can be given up.
+    fn check_reset(&self, id: &VolumeId, copies: &[CopyId]) -> Result<(), Rejected> {
+        let volume = self.volumes.get(id).ok_or_else(|| Rejected::not_found("volume", &id.name))?;
+        let lost = self.lost_copies(id);
+        let Some(copy) = copies.iter().find(|copy| !lost.contains(copy)) else { return Ok(()) };
+        let name = id.copy_name(copy.number);
+        let node = &copy.node;
+        let message = match self.copy_status(volume, copy) {
+            _ if !volume.copies.contains_key(copy) => {
+                return Err(Rejected::not_found("volume", format!("{name} on {node}")));
+            }
+            "unreachable" => format!(
+                "volume {name} may still be on {node}, which is not connected; if that node is gone \
+                 for good, first: orch node remove {node}"
+            ),
+            _ => format!(
+                "volume {name} is not missing on {node}; to delete its data: orch volume rm {name} \
+                 --node {node}"
+            ),
+        };
+        Err(Rejected::new(RejectedCode::Conflict, message))
+    }
+
+    /// Whether a listing would change anything, or has to be repeated.
+    pub fn is_changed_by(&self, listing: &VolumeListing) -> bool {
+        let mut copy = self.clone();
+        let stamp = copy.stamp();
+        let mut context = ApplyContext::new(&mut copy, stamp);
+        let has_events = context.record_listing(listing).is_err() || context.events_so_far() > 0;
+        let [before, after] =
+            [self, &copy].map(|state| Vec::from_iter(state.volumes.on(&listing.node)));
+        has_events || before != after || self.volumes.awaited.contains(&listing.node)
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn emit_volume(&mut self, id: &VolumeId, copy: &CopyId, change: VolumeEvent) {
+        let project = self.state.volumes.get(id).map(|volume| volume.project.clone());
+        let name = id.copy_name(copy.number);
+        self.emit(Event::VolumeChanged { project, name, node: copy.node.clone(), change });
+    }
+
+    fn record_listing(&mut self, listing: &VolumeListing) -> Result<Reply, Rejected> {
+        let node = &listing.node;
+        let is_current = self.state.node(node).is_some_and(|one| one.agent_id == listing.agent_id);
+        if !is_current || listing.since < self.state.volumes.changed {
+            let message = format!("the volumes of {node} have changed since they were listed");
+            return Err(Rejected::new(RejectedCode::Conflict, message));
+        }
+        let origin = match (
+            self.state.volumes.awaited.contains(node),
+            &self.state.volumes.former_clusters[..],
+        ) {
+            (false, _) => RecordOrigin::Placement,
+            (true, []) => RecordOrigin::Upgrade,
+            (true, _) => RecordOrigin::Snapshot,
+        };
+        let mut found: BTreeMap<_, _> =
+            listing.volumes.iter().map(|one| ((one.id.clone(), one.number), one)).collect();
+        for (id, copy) in self.state.volumes.copies_on(node) {
+            match found.remove(&(id.clone(), copy.number)) {
+                Some(listed) if listed.has_driver => self.record_driver(&id),
+                Some(listed) => self.record_listed(&copy, listed),
+                None if (id.is_process && listing.has_processes)
+                    || (!id.is_process && listing.has_containers) =>
+                {
+                    self.record_absent(&id, &copy, listing.since);
+                }
+                None => {}
+            }
+        }
+        for listed in found.into_values().filter(|listed| !listed.has_driver) {
+            let id = CopyId { node: node.clone(), number: listed.number };
+            let volume = self.state.volumes.record(&listed.id, &listed.project, origin);
+            volume.has_driver = false;
+            let is_cache =
+                !volume.users.is_empty() && volume.users.values().all(|user| user.is_disposable);
+            // Its disk is now that of another node.
+            let same = volume.copies.iter().find(|(_, one)| one.identity == listed.identity);
+            let same = same.filter(|_| listed.identity.is_assigned()).map(|(id, _)| id.clone());
+            self.put_found(&id, listed).is_disposable = is_cache;
+            if let Some(lost) = same.filter(|one| self.state.lost_copies(&listed.id).contains(one))
+            {
+                self.replace_copy(&listed.id, &lost, &id);
+            }
+            self.emit_volume(&listed.id, &id, VolumeEvent::Found);
+        }
+        self.renew_volume_grants(node);
+        if self.state.volumes.awaited.remove(node).is_some()
+            && self.state.awaited_node(false).is_none()
+        {
+            let change = VolumeEvent::Listed;
+            self.emit(Event::VolumeChanged {
+                project: None,
+                name: String::new(),
+                node: node.clone(),
+                change,
+            });
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Records that a copy exists, whatever was known of it.
+    fn put_found(&mut self, id: &CopyId, found: &FoundVolume) -> &mut VolumeCopy {
+        let copy = self.state.volumes.add_copy(&found.id, &found.project, id);
+        copy.status = CopyStatus::Present;
+        copy.identity = found.identity.clone();
+        copy.size = found.size;
+        copy.seen = self.stamp.index;
+        copy
+    }
+
+    /// Its data is not on the node, so that its replicas stay where they first ran, without checks.
+    fn record_driver(&mut self, id: &VolumeId) {
+        let Some(volume) = self.state.volumes.get_mut(id) else { return };
+        volume.has_driver = true;
+        volume.users.clear();
+        for copy in volume.copies.keys().cloned().collect::<Vec<_>>() {
+            self.state.volumes.remove_copy(id, &copy);
+        }
+    }
+
+    fn record_listed(&mut self, id: &CopyId, listed: &FoundVolume) {
+        let Some(volume) = self.state.volumes.get_mut(&listed.id) else { return };
+        let was_used = volume.is_assigned(id) || volume.origin == RecordOrigin::Upgrade;
+        let Some(copy) = volume.copies.get_mut(id) else { return };
+        let before = copy.status;
+        if copy.is_replaced_by(&listed.identity) {
+            copy.status = CopyStatus::Replaced;
+        } else if before != CopyStatus::New || was_used {
+            copy.status = CopyStatus::Present;
+            copy.size = listed.size.or(copy.size);
+            if !listed.identity.0.is_empty() {
+                copy.identity = listed.identity.clone();
+            }
+        }
+        match (copy.status, before) {
+            (CopyStatus::Replaced, CopyStatus::Present | CopyStatus::Missing) => {
+                self.emit_volume(&listed.id, id, VolumeEvent::Missing);
+            }
+            (CopyStatus::Present, CopyStatus::Missing | CopyStatus::Replaced) => {
+                self.emit_volume(&listed.id, id, VolumeEvent::Found);
+            }
+            _ => {}
+        }
+    }
+
+    fn record_absent(&mut self, id: &VolumeId, copy: &CopyId, since: u64) {
+        let Some(volume) = self.state.volumes.get(id) else { return };
+        let Some(known) = volume.copies.get(copy).filter(|known| known.seen <= since) else {
+            return;
+        };
+        if !volume.is_kept(copy, known) || volume.is_scattered() {
+            if self.state.holders(id, copy).next().is_none() {
+                self.state.volumes.remove_copy(id, copy);
+            }
+        } else if matches!(known.status, CopyStatus::Present | CopyStatus::Replaced)
+            && let Some(known) = self.state.volumes.copy_mut(id, copy)
+        {
+            known.status = CopyStatus::Missing;
+            self.emit_volume(id, copy, VolumeEvent::Missing);
+        }
+    }
+
+    fn record_restore(&mut self, node: &NodeName, restored: &FoundVolume) {
+        let id = &restored.id;
+        let copy = CopyId { node: node.clone(), number: restored.number };
+        let lost = self.state.lost_copies(id);
+        let volume = self.state.volumes.record(id, &restored.project, RecordOrigin::Placement);
+        volume.end_upgrade();
+        let is_spare = !lost.contains(&copy) && !volume.is_assigned(&copy);
+        let rank = |one: &CopyId| (!volume.is_assigned(one), one.number != copy.number);
+        let replaced = lost.into_iter().filter(|_| is_spare).min_by_key(rank);
+        let known = self.put_found(&copy, restored);
+        known.is_restored = true;
+        known.is_disposable = false;
+        self.emit_volume(id, &copy, VolumeEvent::Restored);
+        if let Some(replaced) = replaced {
+            self.replace_copy(id, &replaced, &copy);
+        }
+        self.renew_volume_grants(node);
+    }
+
+    /// Accepts the volume that a node has in place of a copy, or else forgets the copy.
+    fn reset_copy(&mut self, id: &VolumeId, copy: &CopyId) {
+        let has_node = self.state.node(&copy.node).is_some();
+        match self.state.volumes.copy_mut(id, copy) {
+            Some(known) if has_node && known.status == CopyStatus::Replaced => {
+                *known = VolumeCopy { status: CopyStatus::Present, ..VolumeCopy::default() };
+                self.emit_volume(id, copy, VolumeEvent::Reset);
+                self.renew_volume_grants(&copy.node);
+            }
+            _ => self.forget_copy(id, copy, VolumeEvent::Reset),
+        }
+    }
+
+    /// Gives the replicas of a lost copy another.
+    fn replace_copy(&mut self, id: &VolumeId, lost: &CopyId, new: &CopyId) {
+        if let Some(volume) = self.state.volumes.get_mut(id) {
+            volume.reassign(lost, new, |_| true);
+            volume.origin = RecordOrigin::Placement;
+        }
+        self.stop_holders(id, lost);
+        self.state.volumes.remove_copy(id, lost);
+    }
+
+    fn forget_copy(&mut self, id: &VolumeId, copy: &CopyId, change: VolumeEvent) {
+        let Some(volume) = self.state.volumes.get(id) else { return };
+        let Some(known) = volume.copies.get(copy) else { return };
+        // Several agents may share an engine.
+        let is_same =
+            |other: &VolumeIdentity| known.identity.is_assigned() && known.identity == *other;
+        let same = volume.copies.iter().filter(|(id, other)| {
+            *id == copy
+                || (change == VolumeEvent::Removed && !known.is_gone() && is_same(&other.identity))
+        });
+        for copy in same.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.emit_volume(id, &copy, change);
+            self.stop_holders(id, &copy);
+            self.state.volumes.remove_copy(id, &copy);
+        }
+    }
+}

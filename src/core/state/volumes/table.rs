@@ -1,0 +1,318 @@
+//! The records of volumes, and their index by node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::time::Timestamp;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::state::State;
+use crate::state::table::Table;
+
+/// A named volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    /// The project of its first job.
+    pub project: ProjectName,
+    pub copies: BTreeMap<CopyId, VolumeCopy>,
+    /// The jobs that have mounted it, also purged ones.
+    pub users: BTreeMap<JobId, VolumeUser>,
+    /// An engine has it with a driver, which its jobs don't state. It then has no copies.
+    pub(super) has_driver: bool,
+    pub(super) origin: RecordOrigin,
+}
+
+/// Where a record comes from, and so how far it can be trusted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum RecordOrigin {
+    /// This cluster has placed its replicas.
+    Placement,
+    /// It is older than format 4, so that each run may have made a copy.
+    Upgrade,
+    /// The snapshot of another cluster, which may have used other copies since.
+    Snapshot,
+}
+
+/// Identifies a copy of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CopyId {
+    pub node: NodeName,
+    /// More than 0 for the further copies on a node of a volume with `per_replica`.
+    pub number: u32,
+}
+
+/// The data of a volume on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeCopy {
+    pub status: CopyStatus,
+    pub identity: VolumeIdentity,
+    /// Nothing depends on it: it is that of a cache, a system job or an ended preview, or was wiped.
+    pub is_disposable: bool,
+    /// An operator has restored it, and no replica has left it since.
+    pub(super) is_restored: bool,
+    pub last_write: Option<VolumeWrite>,
+    /// Bytes; only measured if there are several copies.
+    pub size: Option<u64>,
+    /// The log index at which it was last known to exist without a listing.
+    pub(super) seen: u64,
+}
+
+/// What is known of a copy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyStatus {
+    /// A replica was placed for it, and is not known to have started.
+    #[default]
+    New,
+    Present,
+    /// Its node no longer has it.
+    Missing,
+    /// Its node has another of the same name.
+    Replaced,
+}
+
+/// When a replica mounted a copy for writing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeWrite {
+    pub job: JobId,
+    pub index: u32,
+    pub at: Timestamp,
+}
+
+/// How a job last mounted a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeUser {
+    pub is_service: bool,
+    pub writes: bool,
+    pub is_disposable: bool,
+    pub has_many_writers: bool,
+    /// The copy of each replica.
+    pub replicas: BTreeMap<u32, CopyId>,
+}
+
+impl VolumeUser {
+    /// Whether a copy is that of one of its replicas.
+    pub fn has(&self, copy: &CopyId) -> bool {
+        self.replicas.values().any(|own| own == copy)
+    }
+
+    /// The copy of a replica. With `per_replica`, only the first of those that share one keeps it.
+    pub fn copy_of(&self, slot: u32, is_per_replica: bool) -> Option<&CopyId> {
+        let is_first = |own: &&CopyId| self.replicas.range(..slot).all(|(_, one)| one != *own);
+        self.replicas.get(&slot).filter(|own| !is_per_replica || is_first(own))
+    }
+}
+
+impl VolumeCopy {
+    /// Whether its node has reported that it is gone.
+    pub fn is_gone(&self) -> bool {
+        matches!(self.status, CopyStatus::Missing | CopyStatus::Replaced)
+    }
+
+    /// Whether the volume that its node has under its name is another.
+    pub fn is_replaced_by(&self, found: &VolumeIdentity) -> bool {
+        let is_checked = self.status != CopyStatus::New && !self.is_disposable;
+        // If one that went had no identity, nothing shows that it is back.
+        (is_checked && self.identity.differs_from(found))
+            || (self.is_gone() && self.identity.0.is_empty())
+    }
+}
+
+impl Volume {
+    /// Whether a copy is that of a replica.
+    pub fn is_assigned(&self, copy: &CopyId) -> bool {
+        self.users.values().any(|user| user.has(copy))
+    }
+
+    /// The copies that have data which has to be kept, or had it.
+    pub fn kept_copies(&self) -> impl Iterator<Item = (&CopyId, &VolumeCopy)> {
+        self.copies.iter().filter(|(id, copy)| self.is_kept(id, copy))
+    }
+
+    pub(super) fn is_kept(&self, id: &CopyId, copy: &VolumeCopy) -> bool {
+        !copy.is_disposable && (copy.status != CopyStatus::New || self.is_assigned(id))
+    }
+
+    /// Whether the upgrade has found it on several nodes, and no service uses it.
+    pub fn is_scattered(&self) -> bool {
+        self.origin == RecordOrigin::Upgrade
+            && !self.users.values().any(|user| user.is_service)
+            && self.kept_copies().nth(1).is_some()
+    }
+
+    /// Makes sure that a copy which is added later does not count as one that the upgrade found.
+    pub(super) fn end_upgrade(&mut self) {
+        if self.origin == RecordOrigin::Upgrade && !self.is_scattered() {
+            self.origin = RecordOrigin::Placement;
+        }
+    }
+
+    /// Its copies on a node.
+    pub fn on(&self, node: &NodeName) -> impl Iterator<Item = (&CopyId, &VolumeCopy)> + use<'_> {
+        let id = |number| CopyId { node: node.clone(), number };
+        self.copies.range(id(0)..=id(u32::MAX))
+    }
+
+    /// Takes a copy from all replicas that have it.
+    pub(super) fn unassign(&mut self, copy: &CopyId) {
+        self.users.values_mut().for_each(|user| user.replicas.retain(|_, own| own != copy));
+    }
+
+    /// Gives the replicas of these jobs that have one copy another.
+    pub(super) fn reassign(&mut self, from: &CopyId, to: &CopyId, which: fn(&VolumeUser) -> bool) {
+        let users = self.users.values_mut().filter(|user| which(user));
+        let own = users.flat_map(|user| user.replicas.values_mut());
+        own.filter(|own| *own == from).for_each(|own| *own = to.clone());
+    }
+}
+
+/// All volumes.
+#[derive(Debug, Clone, Default)]
+pub struct VolumeTable {
+    pub(super) all: OrdMap<VolumeId, Arc<Volume>>,
+    /// The nodes that have not listed their volumes since an upgrade or a restore.
+    pub(super) awaited: OrdSet<NodeName>,
+    /// The clusters whose snapshots were restored, and whose label a copy may have.
+    pub(super) former_clusters: Vec<u64>,
+    /// The log index at which an operator last changed a copy; older listings are void.
+    pub(super) changed: u64,
+    by_node: OrdSet<(NodeName, VolumeId)>,
+}
+
+/// A row of a snapshot.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum VolumeRow {
+    Volume(VolumeId, Arc<Volume>),
+    Awaited(NodeName),
+    FormerCluster(u64),
+    Changed(u64),
+}
+
+impl VolumeTable {
+    /// A volume.
+    pub fn get(&self, id: &VolumeId) -> Option<&Volume> {
+        self.all.get(id).map(Arc::as_ref)
+    }
+
+    /// All, by name.
+    pub fn all(&self) -> impl Iterator<Item = (&VolumeId, &Volume)> {
+        self.all.iter().map(|(id, volume)| (id, &**volume))
+    }
+
+    /// Whether there is no record.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Those with a copy on a node.
+    pub fn on<'t>(
+        &'t self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = (&'t VolumeId, &'t Volume)> + use<'t> {
+        let node = node.clone();
+        let first = (node.clone(), VolumeId { name: String::new(), is_process: false });
+        let ids = self.by_node.range(first..).take_while(move |(other, _)| *other == node);
+        ids.filter_map(|(_, id)| Some((id, self.get(id)?)))
+    }
+
+    /// The nodes that have not listed their volumes since an upgrade or a restore.
+    pub fn awaited(&self) -> &OrdSet<NodeName> {
+        &self.awaited
+    }
+
+    /// Whether the state comes from a snapshot of that cluster.
+    pub fn is_former_cluster(&self, cluster_id: u64) -> bool {
+        self.former_clusters.contains(&cluster_id)
+    }
+
+    /// The record of a volume, which is made if there is none.
+    pub(super) fn record(
+        &mut self,
+        id: &VolumeId,
+        project: &ProjectName,
+        origin: RecordOrigin,
+    ) -> &mut Volume {
+        let new = || Volume {
+            project: project.clone(),
+            copies: BTreeMap::new(),
+            users: BTreeMap::new(),
+            has_driver: false,
+            origin,
+        };
+        Arc::make_mut(self.all.entry(id.clone()).or_insert_with(|| Arc::new(new())))
+    }
+
+    pub(super) fn get_mut(&mut self, id: &VolumeId) -> Option<&mut Volume> {
+        self.all.get_mut(id).map(Arc::make_mut)
+    }
+
+    pub(super) fn copy_mut(&mut self, id: &VolumeId, copy: &CopyId) -> Option<&mut VolumeCopy> {
+        self.get_mut(id)?.copies.get_mut(copy)
+    }
+
+    /// A copy, which is recorded if it is not yet.
+    pub(super) fn add_copy(
+        &mut self,
+        id: &VolumeId,
+        project: &ProjectName,
+        copy: &CopyId,
+    ) -> &mut VolumeCopy {
+        self.by_node.insert((copy.node.clone(), id.clone()));
+        self.record(id, project, RecordOrigin::Placement).copies.entry(copy.clone()).or_default()
+    }
+
+    /// Forgets a copy, and the volume with its last one.
+    pub(super) fn remove_copy(&mut self, id: &VolumeId, copy: &CopyId) {
+        let Some(volume) = self.all.get_mut(id).map(Arc::make_mut) else { return };
+        volume.copies.remove(copy);
+        volume.unassign(copy);
+        if volume.on(&copy.node).next().is_none() {
+            self.by_node.remove(&(copy.node.clone(), id.clone()));
+        }
+        if volume.copies.is_empty() && !volume.has_driver {
+            self.all.remove(id);
+        }
+    }
+
+    /// The copies on a node.
+    pub(super) fn copies_on(&self, node: &NodeName) -> Vec<(VolumeId, CopyId)> {
+        let each = self.on(node).flat_map(|(id, volume)| {
+            volume.on(node).map(move |(copy, _)| (id.clone(), copy.clone()))
+        });
+        each.collect()
+    }
+}
+
+impl Table for VolumeTable {
+    type Row = VolumeRow;
+
+    fn rows(&self) -> impl Iterator<Item = VolumeRow> {
+        let volumes = self.all.iter().map(|(id, one)| VolumeRow::Volume(id.clone(), one.clone()));
+        volumes
+            .chain(self.awaited.iter().cloned().map(VolumeRow::Awaited))
+            .chain(self.former_clusters.iter().copied().map(VolumeRow::FormerCluster))
+            .chain((self.changed > 0).then_some(VolumeRow::Changed(self.changed)))
+    }
+
+    fn put_row(&mut self, row: VolumeRow) {
+        match row {
+            VolumeRow::Volume(id, volume) => {
+                self.by_node
+                    .extend(volume.copies.keys().map(|copy| (copy.node.clone(), id.clone())));
+                self.all.insert(id, volume);
+            }
+            VolumeRow::Awaited(node) => drop(self.awaited.insert(node)),
+            VolumeRow::FormerCluster(id) => self.former_clusters.push(id),
+            VolumeRow::Changed(index) => self.changed = index,
+        }
+    }
+}
+
+impl State {
+    /// The records of named volumes; empty below format 4.
+    pub fn volumes(&self) -> &VolumeTable {
+        &self.volumes
+    }
+}

@@ -1,0 +1,157 @@
+//! The named volumes of processes: `volumes/NAME` in the agent's data directory. The file
+//! `volumes/.NAME` beside each has its identity and its project. What is not async blocks.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use parking_lot::Mutex;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::{remove_tree, size_of};
+use crate::agent::sandbox::create_dir;
+use crate::archive::volume_directory;
+use crate::env::disk::{replace, sync_directory};
+use crate::model::name::ProjectName;
+use crate::model::validate::is_volume_name;
+use crate::model::volume::VolumeIdentity;
+use crate::rpc::v1::EngineVolume;
+
+/// Held while an identity is read or written, so that a directory gets only one.
+static IDENTITIES: Mutex<()> = Mutex::new(());
+
+#[derive(Debug, Clone)]
+pub(crate) struct ProcessVolumes(PathBuf);
+
+impl ProcessVolumes {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self(data_dir.join("volumes"))
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    fn identity_file(&self, name: &str) -> PathBuf {
+        self.0.join(format!(".{name}"))
+    }
+
+    /// Where a restore unpacks a volume, and where a removed one is deleted.
+    fn spare(&self, name: &str) -> io::Result<PathBuf> {
+        let spare = self.0.join(format!("..{name}"));
+        if spare.try_exists()? {
+            remove_tree(&spare)?;
+        }
+        Ok(spare)
+    }
+
+    /// The ID and the project of a directory, with [`IDENTITIES`] held. Its file has a line for each
+    /// directory that has had the name, so that one which returns, as with its disk, is recognized.
+    fn identity(&self, name: &str, project: &str) -> io::Result<(String, String)> {
+        let mut text = match fs::read_to_string(self.identity_file(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            text => text?,
+        };
+        let facts = self.path(name).metadata()?;
+        let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        let directory = format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos());
+        let lines = text.lines().filter_map(|line| {
+            let (directory, rest) = line.split_once(' ')?;
+            Some((directory, rest.split_once(' ')?))
+        });
+        if let Some((_, (id, project))) = lines.clone().find(|(known, _)| *known == directory) {
+            return Ok((id.to_owned(), project.to_owned()));
+        }
+        let last = lines.map(|(_, rest)| rest).next_back();
+        let id = match last {
+            // It was restored, or copied from another disk.
+            Some((id, _)) if fs::read_dir(self.path(name))?.next().is_some() => id.to_owned(),
+            _ => format!("{:016x}", crate::clock::random()),
+        };
+        let project =
+            last.filter(|_| project.is_empty()).map_or(project, |(_, own)| own).to_owned();
+        text += &format!("{directory} {id} {project}\n");
+        // The temporary name of `replace` could be the file of another volume.
+        let new = self.0.join("...identity");
+        replace(&new, text.as_bytes())?;
+        fs::rename(new, self.identity_file(name))?;
+        sync_directory(&self.0).map(|()| (id, project))
+    }
+
+    /// Creates a volume unless it exists.
+    pub(crate) fn create(&self, name: &str, project: &ProjectName) -> io::Result<()> {
+        let _guard = IDENTITIES.lock();
+        if !self.path(name).try_exists()? {
+            create_dir(&self.0, 0o711)?;
+            create_dir(&self.path(name), 0o700)?;
+            self.identity(name, project.as_str())?;
+        }
+        Ok(())
+    }
+
+    /// The volume with this name; all if it is empty.
+    pub(super) async fn list(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
+        let (volumes, name) = (self.clone(), name.to_owned());
+        tokio::task::spawn_blocking(move || volumes.read(&name, sizes)).await?
+    }
+
+    fn read(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
+        let mut names = vec![name.to_owned()];
+        if name.is_empty() && self.0.try_exists()? {
+            let entries = fs::read_dir(&self.0)?
+                .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+            names = entries.collect::<io::Result<_>>()?;
+        }
+        names.retain(|name| is_volume_name(name));
+        let mut volumes = Vec::new();
+        for name in names {
+            let guard = IDENTITIES.lock();
+            if !self.path(&name).try_exists()? || !self.path(&name).is_dir() {
+                continue;
+            }
+            let (id, creator) = self.identity(&name, "")?;
+            drop(guard);
+            volumes.push(EngineVolume {
+                identity: VolumeIdentity::assigned(&id).0,
+                creator,
+                size: sizes.then(|| size_of(&self.path(&name))),
+                of_cluster: true,
+                process: true,
+                name,
+                ..EngineVolume::default()
+            });
+        }
+        Ok(volumes)
+    }
+
+    /// Creates a volume from a verified file, or replaces it in one step.
+    pub(crate) fn restore(&self, name: &str, project: &str, file: File) -> io::Result<()> {
+        let spare = self.spare(name)?;
+        create_dir(&self.0, 0o711)?;
+        create_dir(&spare, 0o700)?;
+        let restored = volume_directory::unpack(file, &spare).and_then(|new| {
+            let _guard = IDENTITIES.lock();
+            if self.path(name).try_exists()? {
+                renameat_with(CWD, &new, CWD, self.path(name), RenameFlags::EXCHANGE)?;
+            } else {
+                fs::rename(&new, self.path(name))?;
+            }
+            self.identity(name, project)?;
+            sync_directory(&self.0)
+        });
+        if let Err(error) = remove_tree(&spare) {
+            tracing::warn!(%error, path = %spare.display(), "can't remove what a restore has left");
+        }
+        restored
+    }
+
+    /// Removes a volume, so that no part of it is ever left under its name.
+    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        let spare = self.spare(name)?;
+        fs::rename(self.path(name), &spare)?;
+        fs::remove_file(self.identity_file(name))?;
+        remove_tree(&spare)
+    }
+}

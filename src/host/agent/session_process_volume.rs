@@ -1,0 +1,129 @@
+//! Sessions that save, restore and remove the volumes of processes.
+
+use std::any::Any;
+use std::io::{self, BufWriter, Seek as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tonic::Streaming;
+
+use super::docker::ChannelWriter;
+use super::engine_access::VolumeAccess;
+use super::launch_spec::TaskKey;
+use super::locks::{self, LockKey};
+use super::probe::Suspension;
+use super::process::ProcessRuntime;
+use super::session_permit::ContainerPermit;
+use super::sessions::{AgentSession, SessionFailure, disconnected};
+use crate::archive::volume::VolumeOrigin;
+use crate::archive::volume_directory;
+use crate::limits::{SESSION_CHUNK_BYTES, VOLUME_STALL_MS};
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::{SessionFrame, VolumeAction, VolumeRequest};
+
+impl VolumeAccess {
+    fn process_runtime(&self) -> Result<Arc<ProcessRuntime>, SessionFailure> {
+        let runtime =
+            self.runtimes.get("process").map(|one| one.clone() as Arc<dyn Any + Send + Sync>);
+        let missing =
+            || SessionFailure("refused", format!("node {} runs no processes", self.owner.node));
+        runtime.and_then(|runtime| runtime.downcast().ok()).ok_or_else(missing)
+    }
+
+    fn tasks_with<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a TaskKey> {
+        self.processes.iter().filter(move |(_, volume)| volume == name).map(|(key, _)| key)
+    }
+
+    fn check_unused(&self, name: &str) -> Result<(), SessionFailure> {
+        self.tasks_with(name).next().map_or(Ok(()), |key| {
+            let node = &self.owner.node;
+            Err(SessionFailure(
+                "refused",
+                format!("volume {name} is in use by {key} on {node}; stop its job first"),
+            ))
+        })
+    }
+}
+
+/// The outcome of work that continues if the session is dropped.
+async fn outcome(
+    verb: &str,
+    name: &str,
+    work: tokio::task::JoinHandle<io::Result<()>>,
+) -> Result<(), SessionFailure> {
+    let done = work.await.unwrap_or_else(|panic| Err(panic.into()));
+    done.map_err(|error| SessionFailure("failed", format!("can't {verb} volume {name}: {error}")))
+}
+
+impl AgentSession {
+    pub(super) async fn process_volume(
+        &self,
+        action: VolumeAction,
+        request: VolumeRequest,
+        incoming: &mut Streaming<SessionFrame>,
+    ) -> Result<(), SessionFailure> {
+        let _permit = ContainerPermit::acquire(&request.project)?;
+        if action == VolumeAction::Save {
+            return tokio::select! {
+                saved = self.save_directory(&request) => saved,
+                _ = incoming.message() => Err(disconnected()),
+            };
+        }
+        let name = request.name.clone();
+        let access = self.volume_access().await?;
+        let runtime = access.process_runtime()?;
+        access.check_unused(&name)?;
+        let file = match action {
+            VolumeAction::Restore => Some(self.receive_volume(&access.data_dir, incoming).await?),
+            _ => None,
+        };
+        let verb = if file.is_some() { "restore" } else { "remove" };
+        let lock = locks::exclusive(LockKey::Volume(name.clone())).await;
+        self.volume_access().await?.check_unused(&name)?;
+        let work = spawn_blocking(move || {
+            let _lock = lock;
+            let Some(mut file) = file else { return runtime.volumes.remove(&request.name) };
+            file.rewind()?;
+            runtime.volumes.restore(&request.name, &request.project, file)
+        });
+        outcome(verb, &name, work).await
+    }
+
+    async fn save_directory(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {
+        let name = &request.name;
+        let mut locks = vec![locks::exclusive(LockKey::Volume(name.clone())).await];
+        let access = self.volume_access().await?;
+        let runtime = access.process_runtime()?;
+        let mut tasks: Vec<_> =
+            access.tasks_with(name).filter(|_| !request.live).cloned().collect();
+        tasks.sort();
+        tasks.dedup();
+        for key in &tasks {
+            // Another of its volumes may be being saved.
+            locks.push(locks::exclusive(LockKey::Container(key.to_string())).await);
+        }
+        let suspensions: Vec<_> = tasks.iter().map(|key| Suspension::begin(key.alloc)).collect();
+        let origin = VolumeOrigin { project: request.project.clone(), name: name.clone() };
+        let (sink, mut chunks) = mpsc::channel(1);
+        let work = spawn_blocking(move || {
+            let _held = (locks, suspensions);
+            let _paused =
+                tasks.iter().map(|key| runtime.pause(key)).collect::<io::Result<Vec<_>>>()?;
+            let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
+            volume_directory::write(&origin, &runtime.volumes.path(&origin.name), to)
+        });
+        let limit = Duration::from_millis(VOLUME_STALL_MS);
+        while let Some(chunk) = chunks.recv().await {
+            let stalled =
+                |_| SessionFailure("failed", format!("the transfer stalled for {limit:?}"));
+            timeout(limit, self.send(Frame::Stdout(chunk))).await.map_err(stalled)??;
+        }
+        outcome("save", name, work).await.inspect_err(|SessionFailure(_, error)| {
+            // A response that has begun can't carry the reason.
+            tracing::warn!(error, "can't save a volume");
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! Keeps a task from starting on an empty volume in place of the one with its data.
+
+use super::launch_spec::LaunchSpec;
+use super::runtime::{Runtime, RuntimeError};
+use crate::model::allocation::ReportKind;
+use crate::model::volume::{VolumeIdentity, remedies};
+
+/// Checks that each volume which the cluster knows on this node is still there, and the same.
+///
+/// # Errors
+/// One is not, or that can't be found out.
+pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
+    for (name, expected) in &order.expected_volumes {
+        let Some(found) = runtime.volumes(&order.owner, name, false).await?.pop() else {
+            return Err(missing(order, name));
+        };
+        if expected.differs_from(&VolumeIdentity(found.identity)) {
+            return Err(refusal(
+                order,
+                name,
+                &format!("on {} is not the one with its data", order.owner.node),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The error for a volume that must not be created.
+pub(super) fn missing(order: &LaunchSpec, name: &str) -> RuntimeError {
+    refusal(order, name, &format!("is missing on {}", order.owner.node))
+}
+
+fn refusal(order: &LaunchSpec, name: &str, why: &str) -> RuntimeError {
+    let remedies = remedies(name, &order.owner.node, &order.job.project, true);
+    RuntimeError::VolumeNotReady(
+        ReportKind::VolumeMissing,
+        format!("volume {name} {why}; {remedies}"),
+    )
+}

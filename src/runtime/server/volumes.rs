@@ -1,0 +1,268 @@
+//! Has nodes list their volumes, and records what differs: after an upgrade or a restore, when a
+//! node connects, when a replica with a volume starts, ends or misses it, and from time to time.
+//!
+//! Asks no node while the cluster has no volume.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::ServerHandle;
+use crate::consensus::Consensus;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::model::allocation::ReportKind;
+use crate::model::name::{NodeName, ProjectName};
+use crate::model::node::{Node, NodeState};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::model::validate::is_volume_name;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::session_request::Kind;
+use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
+use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
+use crate::state::{AllocChange, Command, Event, State};
+
+/// Time between two listings of a node with copies, and of one that misses a copy.
+const INTERVAL: Duration = Duration::from_secs(300);
+const MISSING_INTERVAL: Duration = Duration::from_secs(15);
+/// Events within this time cause one listing.
+const BATCH_DELAY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+const NODES_IN_FLIGHT: usize = 16;
+/// Bytes of an identity. Internal.
+const IDENTITY_BYTES_MAX: usize = 64;
+
+/// The leader's loop.
+pub(crate) struct VolumeListings {
+    pub(crate) consensus: Consensus,
+    pub(crate) agents: ServerHandle,
+}
+
+/// When each node is asked next.
+#[derive(Default)]
+struct ListingSchedule {
+    due: BTreeMap<NodeName, Instant>,
+    /// The last event that was read.
+    cursor: Option<u64>,
+}
+
+impl ListingSchedule {
+    fn add(&mut self, node: &NodeName, delay: Duration) {
+        let at = Instant::now() + delay;
+        self.due.entry(node.clone()).and_modify(|known| *known = at.min(*known)).or_insert(at);
+    }
+
+    fn follow(&mut self, state: &State) {
+        let table = state.volumes();
+        if table.is_empty() && table.awaited().is_empty() {
+            *self = Self::default();
+            return;
+        }
+        let events =
+            self.cursor.replace(state.last_event()).and_then(|at| state.events_after(at).ok());
+        let events = events.filter(|all| all.iter().all(|record| record.event != Event::Restored));
+        let Some(events) = events else {
+            return state.nodes().for_each(|node| self.add(&node.name, BATCH_DELAY));
+        };
+        for record in events {
+            match &record.event {
+                Event::NodeChanged { node, state: NodeState::Ready, .. } => {
+                    self.add(node, BATCH_DELAY)
+                }
+                Event::AllocChanged { alloc, node, change, message, .. } => {
+                    let is_due = matches!(change, AllocChange::Status | AllocChange::Restarted)
+                        || message.report_kind() == Some(ReportKind::VolumeMissing);
+                    if is_due
+                        && state.alloc(*alloc).is_some_and(|one| !one.grant.volumes.is_empty())
+                    {
+                        self.add(node, BATCH_DELAY);
+                    }
+                }
+                // A second copy makes the sizes of all worth knowing.
+                Event::VolumeChanged { name, .. } => {
+                    let ids = [false, true].map(|is_process| VolumeId::of_copy(name, is_process).0);
+                    let copies =
+                        ids.iter().filter_map(|id| table.get(id)).flat_map(|one| &one.copies);
+                    let unmeasured = copies.filter(|(_, copy)| copy.size.is_none());
+                    unmeasured.for_each(|(id, _)| self.add(&id.node, BATCH_DELAY));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Controller for VolumeListings {
+    const NAME: &'static str = "volumes";
+    const SCOPE: Scope = Scope::Leader;
+
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut views = self.consensus.views();
+            let mut schedule = ListingSchedule::default();
+            let mut asked = BTreeSet::new();
+            let mut answers = FuturesUnordered::new();
+            loop {
+                let state = views.borrow_and_update().state.clone();
+                schedule.follow(&state);
+                let now = Instant::now();
+                let due =
+                    schedule.due.extract_if(.., |node, at| *at <= now && !asked.contains(node));
+                let due: Vec<_> = due.take(NODES_IN_FLIGHT - asked.len()).collect();
+                for (name, _) in due {
+                    let node = state
+                        .node(&name)
+                        .filter(|node| node.state == NodeState::Ready && !node.is_simulated());
+                    if let Some(node) = node.cloned() {
+                        asked.insert(name.clone());
+                        let this = &*self;
+                        answers.push(async move { (name, this.record(&node).await) });
+                    }
+                }
+                drop(state);
+                let waiting = schedule.due.iter().filter(|(node, _)| !asked.contains(*node));
+                let next =
+                    waiting.map(|(_, at)| *at).min().filter(|_| asked.len() < NODES_IN_FLIGHT);
+                let changed = async {
+                    // Reads the events of a while together.
+                    let changed = views.changed().await;
+                    tokio::time::sleep(BATCH_DELAY).await;
+                    changed
+                };
+                tokio::select! {
+                    biased;
+                    Some((node, outcome)) = answers.next() => {
+                        asked.remove(&node);
+                        match outcome {
+                            Ok(Some(delay)) => schedule.add(&node, delay),
+                            Ok(None) => {}
+                            Err(error) => {
+                                tracing::debug!(%node, error, "can't list its volumes");
+                                schedule.add(&node, RETRY_DELAY);
+                            }
+                        }
+                    }
+                    () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
+                    changed = changed => if changed.is_err() { return Ok(()) },
+                }
+            }
+        })
+    }
+}
+
+impl VolumeListings {
+    fn state(&self) -> Arc<State> {
+        self.consensus.views().borrow().state.clone()
+    }
+
+    /// Returns the time until the node's next listing; none if it has no copy.
+    async fn record(&self, node: &Node) -> Result<Option<Duration>, String> {
+        let state = self.state();
+        let since = state.stamp().index;
+        let sizes = state.volumes().on(&node.name).any(|(_, volume)| {
+            volume.kept_copies().nth(1).is_some()
+                && volume.on(&node.name).any(|(_, copy)| copy.size.is_none())
+        });
+        drop(state);
+        let has_containers = node.lists_volumes() && node.has_engine();
+        let has_processes = node.checks_volumes() && node.runtimes.contains("process");
+        let mut volumes = Vec::new();
+        if has_containers || has_processes {
+            let request =
+                VolumeRequest { sizes, process: !has_containers, ..VolumeRequest::default() };
+            let listed = timeout(RESPONSE_TIMEOUT, self.list(&node.name, request)).await;
+            volumes = listed.map_err(|error| error.to_string())??;
+        }
+        let state = self.state();
+        let volumes = recorded(&state, &node.name, volumes);
+        let listing = VolumeListing {
+            node: node.name.clone(),
+            agent_id: node.agent_id,
+            since,
+            has_containers,
+            has_processes,
+            volumes,
+        };
+        if state.is_changed_by(&listing) {
+            let command = Command::from(VolumeChange::Listed(listing));
+            self.consensus.propose(command.into()).await.map_err(|error| error.to_string())?;
+        }
+        let state = self.state();
+        let copies = state.volumes().on(&node.name).flat_map(|(_, volume)| volume.on(&node.name));
+        Ok(copies.map(|(_, copy)| if copy.is_gone() { MISSING_INTERVAL } else { INTERVAL }).min())
+    }
+
+    async fn list(
+        &self,
+        node: &NodeName,
+        request: VolumeRequest,
+    ) -> Result<Vec<EngineVolume>, String> {
+        let kind = Some(Kind::Volume(request));
+        let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
+        let mut session =
+            self.agents.open_session(request).await.map_err(|error| error.to_string())?;
+        match session.from.recv().await.and_then(|frame| frame.frame) {
+            Some(Frame::Volumes(list)) => Ok(list.volumes),
+            Some(Frame::Error(error)) => Err(error.message),
+            _ => Err("no response from its agent".to_owned()),
+        }
+    }
+}
+
+/// A named volume of a node as the state records it. `project` is that of a new record.
+pub fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundVolume {
+    let (id, number) = VolumeId::of_copy(&volume.name, volume.process);
+    let mut identity = volume.identity;
+    identity.truncate(identity.floor_char_boundary(IDENTITY_BYTES_MAX));
+    FoundVolume {
+        id,
+        number,
+        project,
+        identity: VolumeIdentity(identity),
+        size: volume.size,
+        has_driver: volume.has_driver,
+    }
+}
+
+/// The volumes of a node that are the cluster's: it has made them, or a job names them.
+fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<FoundVolume> {
+    let table = state.volumes();
+    // Earlier releases set no labels, and their jobs left no records.
+    let named = std::cell::LazyCell::new(|| {
+        let mut named = BTreeMap::new();
+        for (id, job) in state.jobs().filter(|_| table.awaited().contains(node)) {
+            named.extend(job.spec().named_volumes().map(|name| (name, &id.project)));
+        }
+        named
+    });
+    let each = volumes.into_iter().filter_map(|volume| {
+        let (id, number) = VolumeId::of_copy(&volume.name, volume.process);
+        let record = table.get(&id);
+        let is_known = record
+            .is_some_and(|one| one.copies.contains_key(&CopyId { node: node.clone(), number }));
+        let is_ours = volume.of_cluster || table.is_former_cluster(volume.cluster_id);
+        // Several agents may share an engine.
+        let is_elsewhere = is_ours
+            && volume.node.parse().is_ok_and(|own| own != *node && state.node(&own).is_some());
+        let is_wanted = is_ours || record.is_some() || named.contains_key(id.name.as_str());
+        if !is_volume_name(&volume.name)
+            || !volume.job.is_empty()
+            || !(is_known || (is_wanted && !is_elsewhere))
+        {
+            return None;
+        }
+        let claim = state.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
+        let project = volume.creator.parse().ok().filter(|_| is_ours);
+        let project = project.or_else(|| claim.map(|claim| claim.owner.clone()));
+        let project =
+            project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
+        Some(found_volume(volume, project.unwrap_or_default()))
+    });
+    each.collect()
+}

@@ -1,0 +1,218 @@
+//! The records of volumes as the API shows them, and warnings that follow from them.
+
+use std::collections::BTreeSet;
+
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::JobId;
+use crate::model::volume::{VolumeId, VolumeUse, remedies};
+use crate::model::workflow::StepAction;
+use crate::state::volumes::{CopyId, Volume, job_in_words};
+use crate::state::{Job, State};
+use crate::view::time::Time;
+use crate::view::volume::{CopyRecord, JobVolume};
+
+/// Copies in the status of a job, and replicas in the row of a copy.
+const SHOWN: usize = 20;
+
+/// The record of a copy, with the replicas of the jobs that are `visible`.
+pub fn record(
+    state: &State,
+    id: &VolumeId,
+    copy: &CopyId,
+    visible: &dyn Fn(&JobId) -> bool,
+) -> Option<CopyRecord> {
+    let volume = state.volumes().get(id)?;
+    let known = volume.copies.get(copy)?;
+    let status = state.copy_status(volume, copy);
+    let users = volume.users.iter().filter(|(job, _)| visible(job));
+    let replicas = users.flat_map(|(job, user)| {
+        let own = user.replicas.iter().filter(|(_, own)| *own == copy);
+        own.map(move |(index, _)| format!("{job}.{index}"))
+    });
+    let remedies = || {
+        remedies(&id.copy_name(copy.number), &copy.node, &volume.project, status != "node_removed")
+    };
+    Some(CopyRecord {
+        status: status.to_owned(),
+        disposable: known.is_disposable,
+        only_copy: volume.kept_copies().map(|(id, _)| id).eq([copy]),
+        replicas: replicas.take(SHOWN).collect(),
+        last_writer: known
+            .last_write
+            .as_ref()
+            .filter(|last| visible(&last.job))
+            .map(|last| format!("{}.{}", last.job, last.index)),
+        last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
+        warning: match status {
+            "missing" | "replaced" | "node_removed" => Some(remedies()),
+            _ => scattered(id, volume).or_else(|| unchecked(state, id, copy)),
+        },
+    })
+}
+
+fn scattered(id: &VolumeId, volume: &Volume) -> Option<String> {
+    volume.is_scattered().then(|| {
+        format!(
+            "volume {0} was on several nodes before the upgrade, so that each run may get another \
+             copy; keep one, and remove the others: orch volume rm {0} --node NODE",
+            id.name
+        )
+    })
+}
+
+fn unchecked(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    let node = state.node(&copy.node).filter(|node| !node.checks_volumes())?;
+    Some(format!(
+        "the agent of {} ({}) does not check before a start that volume {} is still there; upgrade it",
+        node.name, node.version, id.name
+    ))
+}
+
+/// The volumes of a job and of its steps.
+fn uses_of(state: &State, spec: &JobSpec) -> Vec<VolumeUse> {
+    let mut uses = state.volume_uses(spec);
+    for step in spec.workflow.iter().flat_map(|workflow| &workflow.steps) {
+        if let StepAction::Task(task) = &step.action {
+            uses.extend(state.volume_uses(&task.spec));
+        }
+    }
+    uses.sort_by(|one, other| one.id.cmp(&other.id));
+    uses.dedup_by(|one, other| one.id == other.id);
+    uses
+}
+
+/// The copies of a job's replicas, and the warnings for its status.
+pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, Vec<String>) {
+    let mut rows = Vec::new();
+    let mut warnings = Vec::new();
+    for mount in uses_of(state, job.spec()) {
+        let Some(volume) = state.volumes().get(&mount.id) else { continue };
+        let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());
+        let own: BTreeSet<_> = own.collect();
+        warnings.extend(scattered(&mount.id, volume));
+        warnings.extend(still_shared(id, &mount, volume));
+        warnings.extend(own.iter().find_map(|copy| unchecked(state, &mount.id, copy)));
+        rows.extend(own.into_iter().take(SHOWN).map(|copy| JobVolume {
+            name: mount.id.copy_name(copy.number),
+            node: copy.node.to_string(),
+            status: state.copy_status(volume, copy).to_owned(),
+        }));
+    }
+    rows.truncate(SHOWN);
+    (rows, warnings)
+}
+
+/// What a job does to its volumes that may not be meant.
+pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
+    let id = spec.id();
+    let mut warnings = Vec::new();
+    for mount in state.volume_uses(spec).iter().filter(|mount| mount.writes) {
+        let volume = state.volumes().get(&mount.id);
+        warnings.extend(shared_copy(state, spec, mount, volume));
+        warnings.extend(new_copies(state, &id, spec, mount, volume));
+    }
+    warnings.extend(left_by_isolation(state, spec));
+    warnings
+}
+
+/// The volumes of a job have other names if its project is isolated.
+fn left_by_isolation(state: &State, spec: &JobSpec) -> Option<String> {
+    let has_data = |one: &VolumeUse| {
+        let volume = state.volumes().get(&one.id).filter(|known| known.project == spec.project);
+        volume.is_some_and(|known| known.kept_copies().next().is_some())
+    };
+    let own = state.volume_uses(spec);
+    let both = spec.volume_uses(false).into_iter().zip(spec.volume_uses(true));
+    let mut both =
+        both.flat_map(|(plain, isolated)| [(plain.clone(), isolated.clone()), (isolated, plain)]);
+    let (new, old) =
+        both.find(|(new, old)| own.contains(new) && !has_data(new) && has_data(old))?;
+    Some(format!(
+        "volume {} starts empty, since isolate was changed; its data is in {}: orch volume save, \
+         then orch volume restore",
+        new.id.name, old.id.name
+    ))
+}
+
+fn shared_copy(
+    state: &State,
+    spec: &JobSpec,
+    mount: &VolumeUse,
+    volume: Option<&Volume>,
+) -> Option<String> {
+    let name = &mount.id.name;
+    let others = volume.iter().flat_map(|volume| &volume.users).filter(|(id, user)| {
+        **id != spec.id()
+            && user.writes
+            && user.is_service
+            && state.job(id).is_some_and(|job| job.active())
+    });
+    let others: Vec<_> = others.collect();
+    let is_allowed = mount.has_many_writers && others.iter().all(|(_, user)| user.has_many_writers);
+    if mount.is_per_replica {
+        return still_shared(&spec.id(), mount, volume?);
+    }
+    if is_allowed || spec.kind == JobKind::System {
+        return None;
+    }
+    let is_one_per_node =
+        spec.placement.max_per_node == Some(1) || spec.ports().any(|port| port.host.is_some());
+    if !spec.runs_alone() && !is_one_per_node {
+        return Some(format!(
+            "replicas on one node write to the same copy of volume {name}, which can corrupt a \
+             database; set per_replica: true for a copy each, or writers: many if that is safe"
+        ));
+    }
+    let (other, _) = others.first().filter(|_| matches!(spec.kind, JobKind::Service { .. }))?;
+    let other = job_in_words(other, &spec.project);
+    Some(format!(
+        "{other} writes to volume {name} too, which can corrupt a database; stop it first, or set \
+         writers: many in both jobs if that is safe"
+    ))
+}
+
+/// Replicas that shared a copy before their job had `per_replica`, and have not restarted since.
+fn still_shared(id: &JobId, mount: &VolumeUse, volume: &Volume) -> Option<String> {
+    let replicas = &volume.users.get(id).filter(|_| mount.is_per_replica)?.replicas;
+    (BTreeSet::from_iter(replicas.values()).len() < replicas.len()).then(|| {
+        format!(
+            "replicas still share a copy of volume {}; all but the first get a new, empty one when \
+             they are replaced: orch restart {id}",
+            mount.id.name
+        )
+    })
+}
+
+/// The replicas of a job with several that have no copy yet, and find no unused one.
+fn new_copies(
+    state: &State,
+    id: &JobId,
+    spec: &JobSpec,
+    mount: &VolumeUse,
+    volume: Option<&Volume>,
+) -> Option<String> {
+    let count = match spec.kind {
+        _ if spec.runs_alone() || mount.is_disposable => return None,
+        JobKind::Service { replicas } => replicas,
+        JobKind::Batch { completions, .. } => completions,
+        _ => return None,
+    };
+    if spec.placement.together.is_some() && !mount.is_per_replica {
+        return None;
+    }
+    let own = volume
+        .and_then(|volume| volume.users.get(id))
+        .map_or(0, |user| user.replicas.range(..count).count());
+    let mut unused = state.unused_copies(id, spec);
+    unused.retain(|node| state.node(node).is_some_and(|node| node.is_schedulable()));
+    let name = &mount.id.name;
+    let replicas = match (count as usize).saturating_sub(own + unused.len()) {
+        0 => return None,
+        1 => "1 replica gets".to_owned(),
+        new => format!("{new} replicas get"),
+    };
+    let unless = if mount.is_per_replica { "" } else { ", unless on a node that has one" };
+    Some(format!(
+        "{replicas} a new, empty copy of volume {name}{unless}; data is not copied between replicas"
+    ))
+}

@@ -1,0 +1,126 @@
+//! Volumes of frameworks, Git sources and previews. The planner's tests have those of other jobs.
+
+use super::{TaskState, bytes_of, frameworks, id, place, previews, register, report, run, sources};
+use crate::format::FOURTH;
+use crate::frameworks::{FrameworkChange, TaskLaunch};
+use crate::jobfile::{Format, read};
+use crate::model::allocation::{AllocStatus, Desired};
+use crate::model::job::JobSpec;
+use crate::model::time::Timestamp;
+use crate::sources::{ItemContent, ItemWrite, PreviewStep, SourceAction, SyncFence, SyncStep};
+use crate::volumes::VolumeWait;
+use crate::{Command, Reply, State};
+
+fn with_data(keys: &str) -> std::sync::Arc<JobSpec> {
+    let file = format!("{{ {keys}, image: a, volumes: ['data:/d'] }}");
+    read(&file, Format::Yaml).unwrap().remove(0).into()
+}
+
+fn cluster() -> State {
+    let mut state = State::default();
+    run(&mut state, [Command::RaiseFormat { format: FOURTH }, register("n1"), register("n2")]);
+    state
+}
+
+#[track_caller]
+fn apply(state: &mut State, commands: impl IntoIterator<Item = Command>) -> Reply {
+    run(state, commands)
+        .into_iter()
+        .map(|one| one.reply.unwrap())
+        .collect::<Vec<_>>()
+        .pop()
+        .unwrap()
+}
+
+fn restore(state: &mut State, bytes: Vec<u8>) {
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
+    let commit = Command::RestoreCommit { length, checksum, keep_zk: false };
+    apply(state, [Command::RestoreChunk { offset: 0, bytes }, commit]);
+}
+
+/// The report of an allocation whose task has started.
+fn started(node: &str, alloc: u64, task: &str, status: AllocStatus) -> Command {
+    let mut command = report(node, alloc, status);
+    if let Command::ReportAllocs { reports, .. } = &mut command {
+        let state = TaskState { started_at: Some(Timestamp(1)), ..TaskState::default() };
+        reports[0].tasks.insert(task.parse().unwrap(), state);
+    }
+    command
+}
+
+#[test]
+fn a_task_of_a_framework_only_begins_a_copy_beside_another_task() {
+    let mut state = cluster();
+    apply(&mut state, [frameworks::subscribe(Some("f"))]);
+    let epoch = state.frameworks().find("f").unwrap().epoch;
+    let launch = |state: &mut State, task: &str, node: &str| {
+        let spec = with_data("job: my-batch");
+        let tasks = vec![TaskLaunch { id: task.into(), node: node.parse().unwrap(), spec }];
+        let launch = FrameworkChange::Launch { job: id("my-batch"), epoch, tasks };
+        format!("{:?}", apply(state, [launch.into()]))
+    };
+    launch(&mut state, "first", "n1");
+    apply(&mut state, [started("n1", 1, "my-batch", AllocStatus::Complete)]);
+    assert!(launch(&mut state, "second", "n2").contains("volume data is on n1"));
+    for (number, node) in [(2, "n1"), (3, "n2")] {
+        launch(&mut state, node, node);
+        apply(&mut state, [started(node, number, "my-batch", AllocStatus::Running)]);
+    }
+
+    let bytes = bytes_of(&state);
+    restore(&mut state, bytes);
+    let running = state.allocs().filter(|one| !one.ended() && one.desired == Desired::Run);
+    assert_eq!(running.count(), 2);
+}
+
+#[test]
+fn a_restore_keeps_what_an_agent_has_said_since() {
+    let mut state = cluster();
+    let bytes = bytes_of(&state);
+    let mut spec = state.nodes().next().unwrap().spec.clone();
+    spec.version = "9.0.0".into();
+    apply(&mut state, [Command::RegisterNode { spec: spec.clone() }]);
+    restore(&mut state, bytes);
+    assert_eq!(state.node(&spec.name).unwrap().spec, spec);
+}
+
+#[test]
+fn a_job_that_a_commit_may_have_renamed_waits_for_the_old_one() {
+    let mut state = cluster();
+    let epoch = state.stamp().index + 2;
+    let write = ItemWrite::put(ItemContent::Job(with_data("job: old, replicas: 1")));
+    let write = SourceAction::Step(SyncFence { term: 1, epoch }, SyncStep::Write(1, vec![write]));
+    apply(&mut state, sources::changes(epoch).drain(..3).chain([write.on(&previews::parent())]));
+    apply(&mut state, [place("old", 1, 0, "n1"), started("n1", 1, "old", AllocStatus::Running)]);
+    let node = |state: &State| {
+        let spec = with_data("job: new, replicas: 1");
+        state.data_node(&id("new"), &spec, 0).map(|node| node.unwrap().to_string())
+    };
+    assert!(matches!(node(&state), Err(VolumeWait::InUse { .. })));
+    // The commit has both.
+    apply(&mut state, [sources::changes(epoch).remove(4)]);
+    assert_eq!(node(&state), Ok("n1".to_owned()));
+}
+
+#[test]
+fn the_volumes_of_an_ended_preview_keep_no_node() {
+    let mut state = cluster();
+    let epoch = state.stamp().index + 1;
+    apply(&mut state, previews::changes(epoch).drain(..3));
+    let (own, _) = state.preview(&previews::parent(), "pr/1").unwrap();
+    let spec = with_data(&format!("job: db, replicas: 1, project: {}", own.project));
+    let place = place(&spec.id().to_string(), 1, 0, "n1");
+    let submit = Command::SubmitJob { spec, if_version: None };
+    apply(&mut state, [submit, place, started("n1", 1, "db", AllocStatus::Running)]);
+    let node = "n1".parse().unwrap();
+    assert!(state.volume_on(&node).is_some());
+
+    let step =
+        |epoch, step| SourceAction::Step(SyncFence { term: 1, epoch }, SyncStep::Preview(step));
+    let closed = PreviewStep::Branches { changed: [("pr/1".to_owned(), None)].into(), error: None };
+    apply(&mut state, [step(epoch, closed).on(&previews::parent())]);
+    let epoch = state.sources().get(&own).unwrap().epoch;
+    apply(&mut state, [step(epoch, PreviewStep::End).on(&own)]);
+    assert_eq!(state.volume_on(&node), None);
+}
