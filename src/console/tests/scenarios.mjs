@@ -524,7 +524,7 @@ async function volumes(page) {
   const unanswered = [{ node: 'n2', reason: 'node n2 is lost', has_data: true }];
   await answer(/v1\/volumes\?/, { json: { items, unanswered } });
   await button(page, 'Try again').click();
-  await page.getByText('Volumes on n2 are missing').waitFor();
+  await page.getByText('Volumes on n2 are out of reach').waitFor();
   assert.equal(await page.getByText('shop/db').getAttribute('href'), '/ui/jobs/shop/db');
   assert.equal(await button(page, 'Remove data on n1').count(), 0);
   await answer(/v1\/volumes\/old\?project=shop&node=n1$/, { status: 204 });

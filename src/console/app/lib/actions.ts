@@ -141,7 +141,7 @@ export function drain(node: string): Action {
   return {
     title: `Drain ${node}`,
     confirm: 'Drain',
-    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it.',
+    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it. Those with a named volume stay, and stop at the deadline.',
     needs: 'write:node',
     fields: [
       { name: 'deadline', label: 'Deadline', value: '', hint: 'for example 10m; empty: none' },
@@ -177,7 +177,7 @@ export function removeNode(node: string): Action {
   return {
     title: `Remove ${node}`,
     confirm: 'Remove',
-    text: 'For a node that will not come back. Its replicas are placed elsewhere.',
+    text: 'For a node that will not come back. Its replicas are placed elsewhere. Those with a named volume wait until you restore or reset it.',
     needs: 'write:node',
     danger: true,
     command: () => `orch node remove ${node}`,

@@ -872,6 +872,25 @@ export interface components {
             /** @description The server's name. */
             server: string;
         };
+        /** @description The record of a named volume's copy on one node. */
+        CopyRecord: {
+            /** @description Whether no job depends on it. */
+            disposable: boolean;
+            last_mounted_at?: components["schemas"]["Time"] | null;
+            /** @description The replica that last mounted it for writing. */
+            last_writer?: string | null;
+            /** @description Whether the volume has no other copy. */
+            only_copy: boolean;
+            /** @description The replicas that stay with it, also of purged jobs, for example `shop/db.0`. */
+            replicas: string[];
+            /**
+             * @description `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
+             *     its jobs wait for an operator: `missing`, `replaced`, `node_removed`.
+             */
+            status: string;
+            /** @description What an operator should know or do. */
+            warning?: string | null;
+        };
         /** @description The costs of runs. Each list starts with the most expensive. */
         CostReport: {
             /** @description The budgets of projects in their current periods; empty with `job`. */
@@ -1617,6 +1636,8 @@ export interface components {
              * @description Its current version.
              */
             version: number;
+            /** @description What a new number of replicas means for its volumes. */
+            warnings?: string[];
         };
         /** @description A job in a list. */
         JobLine: components["schemas"]["JobRow"] & {
@@ -1779,6 +1800,8 @@ export interface components {
             /** @description Fields of its app or pod in Marathon's API that are not honoured as they were sent. */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
+            /** @description The copies of named volumes that its replicas have; at most 20. */
+            volumes?: components["schemas"]["JobVolume"][];
             /** @description What may not work as expected, for example a volume that is not kept. */
             warnings?: string[];
         };
@@ -1828,6 +1851,15 @@ export interface components {
             used: {
                 [key: string]: components["schemas"]["Used"];
             };
+        };
+        /** @description The copy of a named volume that replicas of a job have. */
+        JobVolume: {
+            /** @description Its name in the engine. */
+            name: string;
+            /** @description Its node. */
+            node: string;
+            /** @description As in the list of volumes. */
+            status: string;
         };
         /** @description All jobs. */
         JobsView: {
@@ -4087,6 +4119,8 @@ export interface components {
             oldest_index?: number | null;
             /** @description Each problem in a job file or request body, with its position. */
             problems?: components["schemas"]["FieldProblem"][];
+            /** @description Why a change was refused, if that has a code of its own, such as `tree_not_empty`. */
+            reason_code?: string | null;
             /**
              * Format: int32
              * @description The HTTP status.
@@ -6038,6 +6072,15 @@ export interface components {
             /** @description The nodes of this page that did not answer. */
             unanswered: components["schemas"]["UnansweredNode"][];
         };
+        /** @description The outcome of a reset. */
+        VolumeReset: {
+            /** @description The volume's name in the engine. */
+            name: string;
+            /** @description The nodes whose copies were given up. */
+            nodes: string[];
+            /** @description Set if its jobs may get another copy, and not an empty one. */
+            warning?: string | null;
+        };
         /** @description The outcome of a restore. */
         VolumeRestored: {
             /** @description The volume's name in the engine. */
@@ -6059,8 +6102,11 @@ export interface components {
             name: string;
             /** @description Its node. */
             node: string;
+            /** @description It is a directory of the agent, for processes. */
+            process?: boolean;
             /** @description Its project. */
             project: string;
+            record?: components["schemas"]["CopyRecord"] | null;
             /**
              * Format: int32
              * @description Of an anonymous volume: the number of its replica.

@@ -136,6 +136,12 @@
         </p>
         {#each problems ?? [] as problem, index (index)}<p class="callout">{problem}</p>{/each}
       {/each}
+      {#each status.volumes ?? [] as { name, node, status: state }, index (index)}
+        <p>
+          <a href="/ui/volumes?find={encodeURIComponent(name)}">Volume {name}</a>
+          <span class="quiet">on {node}, {state.replace('_', ' ')}</span>
+        </p>
+      {/each}
       {#each status.warnings ?? [] as warning, index (index)}
         <p class="callout">Warning: {localTimes(warning)}</p>
       {/each}

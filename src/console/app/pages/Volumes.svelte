@@ -1,4 +1,4 @@
-<!-- Volumes, as the nodes report them on request. -->
+<!-- Volumes, as the nodes report them on request, with their records. -->
 <script lang="ts">
   import { type Schemas, send } from '../lib/api';
   import type { Action } from '../lib/ask.svelte';
@@ -33,12 +33,12 @@
     choose({ sizes: 'true' });
     volumes.reload();
   }
-  function save({ name, node, project }: Row): Action {
+  function save({ name, node, project, process }: Row): Action {
     const file = `${name}@${node}.tar.gz`;
     return {
       title: `Download ${name} on ${node}`,
       confirm: 'Download',
-      text: 'Its containers are paused meanwhile. For a large volume, use the command.',
+      text: 'Its tasks are paused meanwhile. For a large volume, use the command.',
       needs: 'exec:job',
       fields: [
         { name: 'live', label: "Don't pause; files may be inconsistent", value: '', kind: 'check' },
@@ -46,12 +46,31 @@
       command: ({ live }) =>
         `orch volume save ${quoted(name)} ${quoted(file)}${flags({ project, node })}${live ? ' --live' : ''}`,
       run: async ({ live }) => {
-        await download(`${route(name)}/archive`, { project, node, live: Boolean(live) }, file);
+        await download(
+          `${route(name)}/archive`,
+          { project, node, process, live: Boolean(live) },
+          file,
+        );
         return `${file} downloaded`;
       },
     };
   }
-  const remove = ({ name, node, project }: Row): Action => ({
+  const isGone = (row: Row) =>
+    ['missing', 'replaced', 'node_removed'].includes(row.record?.status ?? '');
+  const reset = ({ name, node, project }: Row): Action => ({
+    title: `Reset ${name} on ${node}`,
+    confirm: 'Reset',
+    text: 'Its jobs start without the data that it had. If you have a backup, restore that instead.',
+    needs: 'write:job',
+    danger: true,
+    command: () => `orch volume reset ${quoted(name)}${flags({ project, node })}`,
+    run: async () => {
+      const reply = await send('POST', `${route(name)}/reset`, { query: { project, node } });
+      const { warning } = (await reply.json()) as Schemas['VolumeReset'];
+      return warning ?? `${name} reset on ${node}`;
+    },
+  });
+  const remove = ({ name, node, project, process }: Row): Action => ({
     title: `Remove ${name} on ${node}`,
     confirm: 'Remove',
     text: "Removes the volume with its data. This can't be undone.",
@@ -59,7 +78,7 @@
     danger: true,
     command: () => `orch volume rm ${quoted(name)}${flags({ project, node })}`,
     run: async () => {
-      await send('DELETE', route(name), { query: { project, node } });
+      await send('DELETE', route(name), { query: { project, node, process } });
       return `${name} removed from ${node}`;
     },
   });
@@ -74,7 +93,10 @@
       {#if unanswered.length > 0}
         <div class="callout" role="status">
           {#each unanswered as { node, reason, has_data } (node)}
-            <p>Volumes on {node} {has_data ? 'are' : 'may be'} missing: {localTimes(reason)}</p>
+            <p>
+              Volumes on {node}
+              {has_data ? 'are out of reach' : 'may be missing'}: {localTimes(reason)}
+            </p>
           {/each}
         </div>
       {/if}
@@ -95,10 +117,10 @@
       <Table
         label="Volumes"
         rows={all.filter(fits)}
-        id={(row: Row) => `${row.node}/${row.name}`}
+        id={(row: Row) => `${row.node}/${row.name}/${row.process}`}
         empty={all.length
           ? 'No volume fits.'
-          : 'No volumes found. A container gets one with volumes: in its job file.'}
+          : 'No volumes found. A task gets one with volumes: in its job file.'}
         columns={[
           { title: 'Volume', value: (row) => row.name },
           { title: 'Project', value: (row) => row.project, wide: true },
@@ -110,7 +132,10 @@
         ]}
       >
         {#snippet cells(row: Row)}
-          <td>{row.name} <span class="quiet">{row.target}</span></td>
+          <td>
+            {row.name} <span class="quiet">{row.target}</span>
+            {#if row.record?.warning}<p class="quiet">{row.record.warning}</p>{/if}
+          </td>
           <td class="wide">{row.project}</td>
           <td>
             {#if session.may('read:node')}<a href={nodePath(row.node)}>
@@ -118,10 +143,14 @@
               </a>{:else}{row.node}{/if}
           </td>
           <td class="wide">
-            <State
-              word={row.in_use ? 'active' : 'inactive'}
-              text={row.in_use ? 'in use' : 'unused'}
-            />
+            {#if row.record && (isGone(row) || row.record.status === 'unreachable')}
+              <State word="lost" text={row.record.status.replace('_', ' ')} />
+            {:else}
+              <State
+                word={row.in_use ? 'active' : 'inactive'}
+                text={row.in_use ? 'in use' : 'unused'}
+              />
+            {/if}
           </td>
           <td class="wide">
             {#each row.used_by as job, at (job)}{at ? ', ' : ''}<a href={userPath(job)}>
@@ -130,7 +159,11 @@
           </td>
           <td class="number wide">{typeof row.size === 'number' ? bytes(row.size) : '–'}</td>
           <td class="number">
-            <ActionButton action={save(row)} text="Download" />
+            {#if isGone(row)}
+              <ActionButton action={reset(row)} text="Reset" />
+            {:else}
+              <ActionButton action={save(row)} text="Download" />
+            {/if}
             {#if !row.in_use}<ActionButton action={remove(row)} text="Remove" />{/if}
           </td>
         {/snippet}

@@ -1,0 +1,1 @@
+import{xn as e}from"./index-BY9Akq5U.js";e();
