@@ -142,14 +142,16 @@ limits:                        # the most that the task may use
 # cpu_shares: 512              # weight on a busy node [1024 for each reserved core]
 # cpuset: 0-2,5                # the CPUs that it may use [all]
 
-# A replica with a named volume stays on the node that has its data. If that node is lost or full,
-# the replica waits, and `orch status` shows that. `orch node remove` abandons the data.
+# A replica with a named volume runs where its data is. If that node is lost or full, or the data is
+# gone, the replica waits, and `orch status` shows that.
 volumes:
   - web-cache:/var/cache/nginx           # named volume on the node
   # - /srv/web/html:/usr/share/nginx/html:ro   # host path, read-only; must be below a --volume-root
   # Long form: { type: volume, source: data, target: /data, read_only: false, volume: { nocopy, subpath,
   # external, driver, driver_opts } }; without source, a new volume that is removed with the task; or { type:
   # bind, source: /srv/a, target: /a, bind: { create_host_path: true, propagation: rslave } }
+  # Beside source: disposable: true for a cache, per_replica: true for a copy for each replica, and
+  # writers: many if replicas can share one
 tmpfs: [/run, "/tmp:size=64m,mode=1777"]   # mounted in memory
   # In volumes: { type: tmpfs, target: /tmp, tmpfs: { size: 64m, mode: 1777, options: "uid=33" } }
 
