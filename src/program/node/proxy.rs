@@ -41,7 +41,8 @@ pub(super) fn member(config: &Config) -> MemberId {
 pub(super) struct RunningProxy {
     proxy: Proxy,
     pub(super) services: Services,
-    _end: DropGuard,
+    end: DropGuard,
+    following: tokio::task::JoinHandle<()>,
     _renewing: Option<AbortOnDropHandle<()>>,
 }
 
@@ -92,7 +93,7 @@ impl RunningProxy {
             servers: servers.clone(),
             file,
         };
-        tokio::spawn(follow(source, services.clone(), end.clone()));
+        let following = tokio::spawn(follow(source, services.clone(), end.clone()));
         tokio::spawn(cluster.clone().follow(certificates.clone(), end.clone()));
         let proxy = Proxy::start(config.clone(), services.clone(), certificates, &env);
         let checks = cluster.clone().report_checks(proxy.clone());
@@ -112,12 +113,14 @@ impl RunningProxy {
             tokio::join!(reporter.report(), measuring);
         };
         tokio::spawn(end.clone().run_until_cancelled_owned(reporting));
-        Ok(Self { proxy, services, _end: end.drop_guard(), _renewing: renewing })
+        Ok(Self { proxy, services, end: end.drop_guard(), following, _renewing: renewing })
     }
 
-    /// Waits a while for forwarded traffic to finish.
+    /// Waits a while for forwarded traffic to finish, and saves the services for the next start.
     pub(super) async fn stop(self) {
         self.proxy.stop().await;
+        drop(self.end);
+        let _ = self.following.await;
     }
 }
 

@@ -73,8 +73,8 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
         let issuer = issuer(proxy, "unknown.example");
         if issuer.contains("rcgen") { Ok(()) } else { Err(issuer) }
     });
-    cluster.kill("s1");
     cluster.stop("p1");
+    cluster.kill("s1");
     cluster.start_member("p1");
     expect("second", 200);
     expect("first", 401);
