@@ -124,7 +124,8 @@ ports:                         # a map from name to port, or Compose's list
   # raw: auto                  # chosen by the scheduler, the same in the container and on the host
 
 metrics: http                  # port with metrics of its own in Prometheus' text format; or
-                               # { port: http, path: /metrics } [none]
+                               # { port: http, path: /metrics, job: web }, where job is the label
+                               # that public alert rules select and group by [none]
 logs: { keep: 7d, size: 1Gi }  # how long its output is kept, and how much of each task, compressed
                                # [the agent's --logs-keep and --logs-size]
 

@@ -110,7 +110,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("healthcheck", "http tcp grpc command test disable port interval timeout retries successes \
                      start_period start_interval image unhealthy_after", Harmless),
     ("healthcheck.port", "number", Harmless),
-    ("metrics", "port path", Harmless),
+    ("metrics", "port path job", Harmless),
     ("logs", "keep size", Harmless),
     ("autoscale", "min max", QUOTA),
     ("autoscale", "cpu memory requests latency query backlog schedule up down predict", Harmless),

@@ -555,6 +555,10 @@ pub(super) const CHECK_PORT: &[Key] =
 pub(super) const METRICS: &[Key] = &[
     key("port", "the port's name [default: the task's only TCP port]"),
     key("path", "the page [default: /metrics]"),
+    key(
+        "job",
+        "the label `job` of all replicas, as public rules expect it [default: one for each]",
+    ),
 ];
 
 /// Keys of `logs`.

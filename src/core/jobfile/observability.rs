@@ -8,16 +8,19 @@ use crate::model::time::Millis;
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::tree::Value;
 
-/// Reads `metrics`: a port, or a port and a path.
+/// The values of the label `job` that orch's own series have.
+const OWN_JOB_LABELS: [&str; 5] = ["node", "cadvisor", "orch", "orch-proxy", "orch-server"];
+
+/// Reads `metrics`: a port, or a map with its options.
 pub(super) fn metrics(
     item: &Item<'_>,
     ports: &[PortSpec],
     report: &mut Diagnostics,
 ) -> Option<MetricsSource> {
-    let mut path = MetricsSource::PATH.to_owned();
+    let (mut path, mut job) = (MetricsSource::PATH.to_owned(), None);
     let port = match &item.node.value {
         Value::Map(_) => {
-            let fields = item.fields(report, "a port, or a map of port and path")?;
+            let fields = item.fields(report, "a port, or a map of port, path and job")?;
             fields.check_keys(report, keys::METRICS, &[]);
             if let Some(item) = fields.get("path") {
                 path = item.text(report, "a path, for example /metrics")?;
@@ -29,6 +32,16 @@ pub(super) fn metrics(
                     item.invalid(report, message);
                 }
             }
+            if let Some(item) = fields.get("job") {
+                let text = item.text(report, "a label value, for example postgres")?;
+                let is_valid =
+                    (1..=128).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic());
+                if !is_valid || OWN_JOB_LABELS.contains(&text.as_str()) {
+                    let why = if is_valid { "a job of orch's own series" } else { "not valid" };
+                    item.invalid(report, format!("{text:?} is {why}; use for example postgres"));
+                }
+                job = Some(text);
+            }
             probe_port(&fields, item, ports, report)
         }
         _ => {
@@ -36,7 +49,7 @@ pub(super) fn metrics(
             find_port(item, &name, ports, report)
         }
     };
-    Some(MetricsSource { port: port?, path })
+    Some(MetricsSource { port: port?, path, job })
 }
 
 /// Reads `logs`.

@@ -345,7 +345,10 @@ fn options(map: &mut Map<String, Value>, options: &TaskOptions) {
         format!("{}:{target}{}", scratch.name, if scratch.read_only { ":ro" } else { "" })
     });
     let metrics = options.metrics.as_ref();
-    let metrics = metrics.map(|from| json!({ "port": from.port, "path": from.path }));
+    let metrics = metrics.map(|from| match &from.job {
+        Some(job) => json!({ "port": from.port, "path": from.path, "job": job }),
+        None => json!({ "port": from.port, "path": from.path }),
+    });
     let mut logs = Map::new();
     let keep = options.logs.keep.map(|keep| keep.to_string());
     put_unless_empty(&mut logs, "keep", json!(keep));

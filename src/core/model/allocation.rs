@@ -113,6 +113,17 @@ impl Allocation {
         self.status == AllocStatus::Stopped && self.desired == Desired::Run
     }
 
+    /// The error of a start that has failed because of its node.
+    pub fn node_fault(&self) -> Option<&str> {
+        let mut tasks = self.tasks.values();
+        tasks.find(|task| task.error_kind == Some(ReportKind::NodeFault)).map(|task| &*task.error)
+    }
+
+    /// Whether it is ready, or has been.
+    pub fn was_ready(&self) -> bool {
+        self.ready || self.ready_since > self.created_at
+    }
+
     /// Whether it should run, does, and can receive traffic.
     pub fn available(&self) -> bool {
         self.is_active()
@@ -354,6 +365,8 @@ pub enum ReportKind {
     Exited,
     /// It has failed more often than it may be restarted.
     RestartsExhausted,
+    /// It could not be started because of its node, for example a full disk.
+    NodeFault,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -486,6 +499,9 @@ pub struct Assignment {
     /// The volumes and networks that must have been made for their owner.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owners: Vec<(ClusterName, ProjectName)>,
+    /// It is a canary that is not promoted; its series say so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_canary: bool,
 }
 
 /// An agent's report on an allocation. Always complete, so that repeated or missing reports do no

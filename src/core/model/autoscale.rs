@@ -102,12 +102,15 @@ pub struct ScalingDecision {
     /// The one that calls for the most replicas comes first.
     pub inputs: Vec<SignalReading>,
     pub limit: Option<ScalingLimit>,
+    /// With [`ScalingLimit::NoMeasurements`]: what is missing. Empty below format 4.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub gap: String,
 }
 
 impl ScalingDecision {
     /// One that is not based on measurements.
     pub fn new(from: u32, to: u32, cause: ScalingCause) -> Self {
-        Self { from, to, cause, inputs: Vec::new(), limit: None }
+        Self { from, to, cause, inputs: Vec::new(), limit: None, gap: String::new() }
     }
 }
 

@@ -142,6 +142,16 @@ impl StepProgress {
         steps.iter().take(self.done).rev().find_map(share).or_else(|| steps.iter().find_map(share))
     }
 
+    /// The largest share up to and including the current step, which the canaries have to carry.
+    pub fn peak_share(&self) -> Option<u16> {
+        let begun = self.spec.steps.iter().take(self.done + 1);
+        let shares = begun.filter_map(|step| match step {
+            UpdateStep::Traffic(share) => Some(*share),
+            _ => None,
+        });
+        shares.chain(self.share()).max()
+    }
+
     /// Starts a round in which the current step has not begun, at this index of the log.
     pub fn reset(&mut self, index: u64) {
         self.round = index.max(self.round + 1);
@@ -219,11 +229,21 @@ pub struct AttemptCounts {
     pub times: BTreeMap<u32, u64>,
 }
 
+fn bucket(micros: u32) -> u32 {
+    let dropped_bits = micros.max(1).ilog2().saturating_sub(5);
+    (micros >> dropped_bits) << dropped_bits
+}
+
 impl AttemptCounts {
     /// Counts an attempt that has succeeded.
     pub fn record(&mut self, micros: u32) {
-        let dropped_bits = micros.max(1).ilog2().saturating_sub(5);
-        *self.times.entry((micros >> dropped_bits) << dropped_bits).or_default() += 1;
+        *self.times.entry(bucket(micros)).or_default() += 1;
+    }
+
+    /// Turns such an attempt into an error: its response has broken off.
+    pub fn revoke(&mut self, micros: u32) {
+        self.times.entry(bucket(micros)).and_modify(|count| *count = count.saturating_sub(1));
+        self.errors += 1;
     }
 
     /// Adds the counts of another proxy.

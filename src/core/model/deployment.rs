@@ -84,6 +84,18 @@ impl Deployment {
         self.steps.as_deref().filter(|_| is_running)
     }
 
+    /// Its steps, if a check has paused it for lack of data. That check can still fail.
+    pub fn inconclusive_steps(&self) -> Option<&StepProgress> {
+        let is_paused = self.status == DeploymentStatus::Paused
+            && matches!(self.reason, Reason::CanaryInconclusive { .. });
+        self.steps.as_deref().filter(|steps| is_paused && steps.is_checking())
+    }
+
+    /// The steps on which decisions are made.
+    pub fn judged_steps(&self) -> Option<&StepProgress> {
+        self.running_steps().or_else(|| self.inconclusive_steps())
+    }
+
     /// Whether it is running or paused.
     pub fn active(&self) -> bool {
         matches!(self.status, DeploymentStatus::Running | DeploymentStatus::Paused)

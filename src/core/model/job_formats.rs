@@ -68,6 +68,7 @@ impl JobSpec {
     pub fn needs_format_4(&self) -> bool {
         self.all_tasks().any(|task| {
             task.options.default_working_dir.is_some()
+                || task.options.metrics_job().is_some()
                 || task.options.mounts.values().any(MountOptions::has_cluster_keys)
         })
     }

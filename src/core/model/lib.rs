@@ -36,6 +36,8 @@ mod job_formats;
 pub mod log_fields;
 pub mod log_match;
 pub mod marathon;
+pub mod matcher;
+pub mod measured;
 pub mod mesos;
 pub mod name;
 mod name_text;

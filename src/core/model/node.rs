@@ -97,6 +97,11 @@ impl NodeSpec {
         self.has_default_working_dir()
     }
 
+    /// Whether its agent gives canaries their own series, and knows `metrics.job`.
+    pub fn labels_canaries(&self) -> bool {
+        self.has_default_working_dir()
+    }
+
     /// Whether its agent can list volumes.
     pub fn lists_volumes(&self) -> bool {
         self.is_at_least_0_3() && !self.is_simulated()
@@ -134,6 +139,9 @@ impl NodeSpec {
         let default_dir = task.options.default_working_dir.as_ref();
         if default_dir.is_some_and(|dir| dir != MESOS_SANDBOX) && !self.has_default_working_dir() {
             return Some(("default_working_dir", "a newer agent"));
+        }
+        if task.options.metrics_job().is_some() && !self.labels_canaries() {
+            return Some(("metrics.job", "a newer agent"));
         }
         let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);
         let has_own = has_own.then_some("volume of its own");
@@ -174,12 +182,23 @@ pub struct Node {
     /// The last times that it was lost, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Timestamp>,
-    /// It was lost too often, and gets no new work until then.
+    /// It was lost too often, or its starts fail, and it gets no new work until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Timestamp>,
     /// Since when a runtime that it offered is missing; none if all are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runtimes_since: Option<Timestamp>,
+    /// What its agent reports to be wrong with the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<NodeFault>,
+}
+
+/// A condition of a host under which it gets no new work.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeFault {
+    pub message: String,
+    /// An operator has made the node eligible since.
+    pub is_ignored: bool,
 }
 
 impl std::ops::Deref for Node {
@@ -232,6 +251,20 @@ impl Node {
             && self.eligible
             && self.drain.is_none()
             && self.probation_until.is_none()
+            && self.blocking_fault().is_none()
+    }
+
+    /// The fault that keeps new work away.
+    pub fn blocking_fault(&self) -> Option<&str> {
+        self.fault.as_ref().filter(|fault| !fault.is_ignored).map(|fault| &*fault.message)
+    }
+
+    /// The reason for its state, or else its fault.
+    pub fn shown_reason(&self) -> Reason {
+        match self.blocking_fault().filter(|_| self.state == NodeState::Ready) {
+            Some(fault) => Reason::NodeFault { detail: fault.into() },
+            None => self.reason.clone(),
+        }
     }
 
     /// The reason shown for a ready node on probation.
@@ -284,6 +317,7 @@ impl Node {
             losses: Vec::new(),
             probation_until: None,
             runtimes_since: None,
+            fault: None,
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::KeyId;
 use crate::alert::{Alert, LabelSet};
 use crate::certificate::RawBytes;
+use crate::matcher::LabelMatcher;
 use crate::name::{NodeName, ProjectName, ReceiverName};
 use crate::time::{Millis, Timestamp};
 
@@ -41,11 +42,18 @@ pub enum ReceiverKind {
     Alertmanager,
     /// Gets no alerts, but a call at each repeat interval.
     Heartbeat,
+    PagerDuty,
 }
 
 impl ReceiverKind {
-    pub const ALL: [Self; 5] =
-        [Self::Webhook, Self::Slack, Self::Email, Self::Alertmanager, Self::Heartbeat];
+    pub const ALL: [Self; 6] = [
+        Self::Webhook,
+        Self::Slack,
+        Self::Email,
+        Self::Alertmanager,
+        Self::Heartbeat,
+        Self::PagerDuty,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -54,6 +62,7 @@ impl ReceiverKind {
             Self::Email => "email",
             Self::Alertmanager => "alertmanager",
             Self::Heartbeat => "heartbeat",
+            Self::PagerDuty => "pagerduty",
         }
     }
 }
@@ -71,26 +80,19 @@ pub struct Receiver {
     pub group_wait: Millis,
     pub group_interval: Millis,
     pub repeat_interval: Millis,
+    /// Further conditions, beside `matchers`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<LabelMatcher>,
 }
 
 impl Receiver {
-    /// Whether a suppression applies to it. A project does not get `NodeLost`, so it has to get `JobDown`.
-    pub fn is_suppressed(&self, alert: &Alert, suppression: Option<&Suppression>) -> bool {
-        match suppression {
-            Some(Suppression::Inhibited { .. }) => {
-                self.id.project.is_none() || alert.name() != "JobDown"
-            }
-            other => other.is_some(),
-        }
-    }
-
     pub fn sealed_by(&self) -> KeyId {
         self.sealed.0.first_chunk().copied().unwrap_or_default()
     }
 
     pub fn matches(&self, alert: &Alert) -> bool {
         self.kind != ReceiverKind::Heartbeat
-            && selects(self.id.project.as_ref(), &self.matchers, alert)
+            && selects(self.id.project.as_ref(), &self.matchers, &self.filters, alert)
     }
 }
 
@@ -99,24 +101,37 @@ pub struct Silence {
     pub id: u64,
     /// None: it applies to the alerts of the cluster and of all projects.
     pub project: Option<ProjectName>,
-    /// The name of the alerts.
+    /// The name of the alerts; empty: any.
     pub alert: String,
     pub matchers: LabelSet,
     pub until: Timestamp,
     pub by: String,
     pub comment: String,
+    /// Further conditions, beside `matchers`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<LabelMatcher>,
+    /// None: it has begun when it was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_at: Option<Timestamp>,
 }
 
 impl Silence {
     pub fn matches(&self, alert: &Alert) -> bool {
-        alert.name() == self.alert && selects(self.project.as_ref(), &self.matchers, alert)
+        (self.alert.is_empty() || alert.name() == self.alert)
+            && selects(self.project.as_ref(), &self.matchers, &self.filters, alert)
     }
 
-    /// Whether both apply to the same alerts.
+    pub fn is_active(&self, now: Timestamp) -> bool {
+        now < self.until && self.starts_at.is_none_or(|start| start <= now)
+    }
+
+    /// Whether both apply to the same alerts, from the same time.
     pub fn has_scope_of(&self, other: &Self) -> bool {
         self.project == other.project
             && self.alert == other.alert
             && self.matchers == other.matchers
+            && self.filters == other.filters
+            && self.starts_at == other.starts_at
     }
 }
 
@@ -135,9 +150,15 @@ pub fn label_value<'a>(alert: &'a Alert, name: &str) -> &'a str {
     }
 }
 
-fn selects(project: Option<&ProjectName>, matchers: &LabelSet, alert: &Alert) -> bool {
+fn selects(
+    project: Option<&ProjectName>,
+    matchers: &LabelSet,
+    filters: &[LabelMatcher],
+    alert: &Alert,
+) -> bool {
     (project.is_none() || project == alert.id.project.as_ref())
         && matchers.iter().all(|(name, value)| label_value(alert, name) == value.as_str())
+        && filters.iter().all(|filter| filter.matches(label_value(alert, &filter.label)))
 }
 
 /// For example `job=web, severity=page`.

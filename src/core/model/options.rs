@@ -272,6 +272,11 @@ impl TaskOptions {
         self.keys().find(|(_, format)| *format >= 3).map(|(key, _)| key)
     }
 
+    /// The key `metrics.job`.
+    pub fn metrics_job(&self) -> Option<&str> {
+        self.metrics.as_ref()?.job.as_deref()
+    }
+
     /// The name of an option that is set; none if none is set.
     pub(super) fn key(&self) -> Option<&'static str> {
         self.host_access().map(|(key, _)| key).or_else(|| self.keys().next().map(|(key, _)| key))
@@ -307,6 +312,9 @@ pub struct MetricsSource {
     pub port: PortName,
     /// The path of the page.
     pub path: String,
+    /// The label `job` of its series; none: one for each replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
 }
 
 impl MetricsSource {

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::address::AddressRange;
 use super::expose::HostPattern;
+use super::job::JobSpec;
 use super::name::{GroupName, JobId, NodeName};
+use super::node::NodeState;
 use super::time::Timestamp;
 
 /// A proxy's settings.
@@ -95,6 +97,35 @@ pub struct ProxyStatus {
     /// The traffic of autoscaled services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub traffic: Vec<ServiceTraffic>,
+    /// The groups whose services it serves; none: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<GroupName>,
+    /// It has stopped, and this is its last report.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_left: bool,
+}
+
+/// A proxy in the state, so that its silence outlasts a change of leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProxyRecord {
+    pub name: NodeName,
+    /// The groups whose services it serves; none: all.
+    pub groups: Vec<GroupName>,
+    /// `Lost`: it sends no reports, and may still serve.
+    pub state: NodeState,
+    pub state_since: Timestamp,
+}
+
+impl ProxyRecord {
+    pub fn serves(&self, job: &JobSpec) -> bool {
+        job.expose.values().any(|exposed| exposed.is_served_by(&self.groups))
+    }
+
+    /// What a decision waits for while it is lost.
+    pub fn gap(&self) -> String {
+        let name = &self.name;
+        format!("proxy {name} sends no reports; if it is gone, run: orch proxy rm {name}")
+    }
 }
 
 /// The traffic of one port at one proxy, over the last seconds.

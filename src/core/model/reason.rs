@@ -120,6 +120,10 @@ reasons! {
     "probation" => Probation { until: Timestamp },
     /// The same, with the number of losses.
     "probation_started" => ProbationStarted { until: Timestamp, losses: usize, within: Millis },
+    /// A start has failed for a reason of the node, which gets no new work for a while.
+    "starts_failing" => StartsFailing { until: Timestamp, error: Box<str> },
+    /// Its agent reports a fault of the host, and it gets no new work.
+    "node_fault" => NodeFault { detail: Box<str> },
     /// It was removed with the data of replicas.
     "data_abandoned" => DataAbandoned { replicas: Box<str>, more: usize },
 

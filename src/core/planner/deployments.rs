@@ -276,7 +276,10 @@ fn failed_replica(
         return Some(Reason::ReplicaFailed { job, index, node: node.clone(), cause });
     }
     let mut failures = state.allocs_of(id).filter(|alloc| {
-        alloc.status == AllocStatus::Failed && of_this(alloc) && (!others_do || alloc.failures > 0)
+        alloc.status == AllocStatus::Failed
+            && of_this(alloc)
+            && (!others_do || alloc.failures > 0)
+            && state.node(&alloc.node).is_none_or(|node| node.blocking_fault().is_none())
     });
     let failed = failures.next()?;
     if job.spec().kind == JobKind::System && others_do && !is_unpromoted(job, deployment) {

@@ -25,6 +25,7 @@ mod pass;
 pub mod pools;
 mod slots;
 mod probation;
+mod scale_down;
 pub mod progress;
 mod queue;
 mod replicas;

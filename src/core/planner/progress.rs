@@ -130,8 +130,7 @@ pub(super) fn expendable_at(alloc: &Allocation) -> Option<Timestamp> {
     if alloc.available() {
         return None;
     }
-    let was_ready = alloc.ready || alloc.ready_since > alloc.created_at;
-    if !alloc.is_active() || alloc.status != AllocStatus::Running || !was_ready {
+    if !alloc.is_active() || alloc.status != AllocStatus::Running || !alloc.was_ready() {
         return Some(Timestamp(0));
     }
     Some(alloc.disconnected_at.unwrap_or(alloc.ready_since) + UNREADY_GRACE_PERIOD)
@@ -178,11 +177,11 @@ fn current_wait(
         let (what, since) = (format!("another job: {why}"), deployment.started_at);
         return PendingCondition { what, since, until: None, then: String::new() };
     }
-    let set = state.set_size(job);
+    let set = awaited_set_size(state, job);
     let waiting = is_unpromoted(job, deployment);
     if waiting && progress.ready >= set {
         if let Some(steps) = deployment.running_steps() {
-            return super::analysis::step_wait(deployment, steps, now);
+            return super::analysis::step_wait(state, deployment, steps, now);
         }
         return promotion_wait(state, now, job, deployment);
     }
@@ -290,6 +289,17 @@ pub(super) fn deadline(
     };
     let since = deployment.progress_at.max(stumbled.unwrap_or_default());
     let since = since.max(unblocked_since(state, job).unwrap_or_default());
+    // Nothing is known about a new replica on a lost node. Its replacement gets more time, but
+    // only one more deadline, since the version may be what takes nodes down.
+    let new = state.allocs_of(&deployment.job).filter(|alloc| job.runs_current(alloc.version));
+    let lost_at = new.filter_map(|alloc| match alloc.status {
+        AllocStatus::Lost => Some(alloc.changed_at),
+        _ => alloc.disconnected_at.filter(|_| alloc.is_active()).map(|_| Timestamp(u64::MAX)),
+    });
+    let since = match lost_at.max() {
+        Some(Timestamp(u64::MAX)) => return (None, String::new()),
+        lost_at => since.max(lost_at.unwrap_or_default().min(since + update.deadline)),
+    };
     let since = state.projects().get(project).map_or(since, |own| since.max(own.state_since));
     // The next replica is only replaced when the last one has been ready for `min_healthy`.
     let turn =
@@ -335,6 +345,21 @@ fn promotion_wait(
     PendingCondition { what, since, until, then }
 }
 
+/// The canaries, or replicas of a second set, that a deployment waits for. Canaries that a share
+/// adds are left out while no node can take them; the others then get less traffic.
+pub fn awaited_set_size(state: &State, job: &Job) -> u32 {
+    let (size, least) = (state.set_size(job), state.least_set_size(job));
+    if size == least {
+        return size;
+    }
+    let id = job.spec().id();
+    let new = state.live_of(&id).filter(|one| one.is_active() && job.runs_current(one.version));
+    let placed = new.count() as u32;
+    let lacks_capacity =
+        placed < size && explain_replica(state, job.spec(), placed, None).fits.is_empty();
+    if lacks_capacity { placed.max(least) } else { size }
+}
+
 /// Since when all replicas of a canary or second set count.
 pub(super) fn promotable_since(
     state: &State,
@@ -353,6 +378,6 @@ pub(super) fn promotable_since(
             *first = at.min(*first);
         }
     }
-    let complete = ready.len() as u32 >= state.set_size(job);
+    let complete = ready.len() as u32 >= awaited_set_size(state, job);
     ready.into_values().max().filter(|_| complete)
 }

@@ -30,11 +30,7 @@ const MISSING_RUNTIME_TIMEOUT: Millis = Millis::from_secs(300);
 pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let wanted = job.replicas();
     let mut slots = slots(pass.state, id, job);
-    for (_, slot) in slots.extract_if(wanted.., |_, _| true) {
-        for alloc in slot.desired() {
-            pass.stop(alloc.id, StopReason::ScaledDown);
-        }
-    }
+    super::scale_down::plan(pass, id, job, &mut slots);
     let deployment = pass.state.latest_deployment(job).map(|latest| &**latest);
     let mut turn = ServicePass::new(pass, id, job, deployment, wanted);
     for slot in slots.values_mut() {
@@ -572,6 +568,7 @@ impl<'s> ServicePass<'_, 's> {
         let version = if self.job.runs_current(version) { current } else { version };
         let after = |last: &&Allocation| previous.is_some_and(|previous| last.id > previous.id);
         let failed = slot.last().filter(|last| last.status == AllocStatus::Failed).filter(after);
+        let failed = slot.refused.filter(|tried| tried.node_fault().is_some()).or(failed);
         PlacementRequest {
             id: self.id,
             version,

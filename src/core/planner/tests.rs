@@ -28,6 +28,7 @@ mod deployments;
 mod fleet_view;
 mod images;
 mod incremental;
+mod node_faults;
 mod offers;
 mod placement;
 mod pools;
@@ -234,6 +235,18 @@ impl Cluster {
         }
         self.check();
         busy
+    }
+
+    /// Its agent reports a change of an allocation.
+    fn report(&mut self, alloc: &Allocation, change: impl FnOnce(&mut AllocReport)) {
+        let Allocation { id, status, health, ready, .. } = *alloc;
+        let tasks = alloc.tasks.iter().map(|(name, task)| (name.clone(), task.clone())).collect();
+        let (generation, message) = (alloc.grant.generation, String::new());
+        let mut report =
+            AllocReport { id, generation, status, health, ready, tasks, message, kind: None };
+        change(&mut report);
+        let (node, agent_id) = (alloc.node.clone(), self.state.node(&alloc.node).unwrap().agent_id);
+        self.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     }
 
     fn settle(&mut self) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::format::THIRD;
+use super::format::{FOURTH, THIRD};
 use super::table::Change;
 use super::{
     ApplyContext, Command, DeploymentChange, Job, JobChange, Rejected, Reply, State, cost,
@@ -70,7 +70,11 @@ impl Change for StepChange {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
         let (mut deployment, job) = context.active_deployment(self.deployment)?;
-        let current = deployment.running_steps().filter(|steps| steps.round == self.round);
+        let current = match self.decision {
+            StepDecision::Fail(_) if context.state.format() >= FOURTH => deployment.judged_steps(),
+            _ => deployment.running_steps(),
+        };
+        let current = current.filter(|steps| steps.round == self.round);
         let Some(mut steps) = current.cloned() else { return Ok(Reply::Done) };
         let (at, index) = (context.stamp.at, context.stamp.index);
         steps.report = self.report.clone().or(steps.report);

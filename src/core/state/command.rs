@@ -385,6 +385,14 @@ pub enum Command {
     ChangeMesosMasters(Box<MesosMasterChange>),
     /// Changes the records of volumes.
     ChangeVolumes(Box<super::volumes::VolumeChange>),
+    /// Changes which proxies are expected to report.
+    ChangeProxies(Box<super::proxies::ProxyChange>),
+    /// Records what an agent reports to be wrong with its host.
+    SetNodeFault {
+        node: NodeName,
+        /// None: it is over.
+        fault: Option<String>,
+    },
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -414,6 +422,7 @@ macro_rules! match_command {
             $crate::Command::ChangeFramework($change) => $each,
             $crate::Command::ChangeMesosMasters($change) => $each,
             $crate::Command::ChangeVolumes($change) => $each,
+            $crate::Command::ChangeProxies($change) => $each,
             $($others)*
         }
     };
@@ -473,6 +482,7 @@ impl Command {
             Self::ReleaseLayer { .. } => "release_layer",
             Self::SetTime { .. } => "set_time",
             Self::RecordBackup => "record_backup",
+            Self::SetNodeFault { .. } => "set_node_fault",
         })
     }
 

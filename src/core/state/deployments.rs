@@ -7,12 +7,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::format::FOURTH;
 use super::jobs::Reversion;
 use super::{
     ApplyContext, DeploymentChange, Event, Job, JobChange, Rejected, RejectedCode, Reply, State,
     cost,
 };
 use crate::limits::{DEPLOYMENTS_KEPT_PER_JOB, MESSAGE_BYTES_MAX};
+use crate::model::allocation::Allocation;
 use crate::model::deployment::{Deployment, DeploymentId, DeploymentStatus};
 use crate::model::job::{JobKind, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
@@ -55,9 +57,48 @@ impl State {
         };
         match job.spec().update.strategy {
             UpdateStrategy::Rolling => 0,
-            UpdateStrategy::Canary { count, .. } => count.min(wanted),
+            UpdateStrategy::Canary { count, .. } => {
+                let share = match self.latest_deployment(job).and_then(|own| own.steps.as_ref()) {
+                    Some(steps) => steps.peak_share(),
+                    None => job.spec().update.traffic,
+                };
+                let share = share.filter(|_| self.format() >= FOURTH).unwrap_or(0);
+                count.max((wanted * u32::from(share)).div_ceil(1000)).min(wanted)
+            }
             UpdateStrategy::BlueGreen { .. } => wanted,
         }
+    }
+
+    /// The number of those that a promotion needs: without the canaries that a share has added.
+    pub fn least_set_size(&self, job: &Job) -> u32 {
+        match job.spec().update.strategy {
+            UpdateStrategy::Canary { count, .. } => self.set_size(job).min(count),
+            _ => self.set_size(job),
+        }
+    }
+
+    /// The deployment whose version runs as canaries: until they are promoted, or gone after a
+    /// failure.
+    pub fn canary_deployment(&self, job: &Job) -> Option<&Arc<Deployment>> {
+        let latest = self.latest_deployment(job)?;
+        let own = latest.reverts.and_then(|failed| self.deployment(failed)).unwrap_or(latest);
+        let is_open = own.promoted_at.is_none()
+            && own.status != DeploymentStatus::Successful
+            && own.from.is_some_and(|from| !job.runs_alike(from, own.version))
+            && (own.steps.is_some()
+                || matches!(
+                    job.spec_of(own.version).update.strategy,
+                    UpdateStrategy::Canary { .. }
+                ));
+        is_open.then_some(own)
+    }
+
+    /// Whether it runs the version of that deployment.
+    pub fn is_canary(&self, alloc: &Allocation) -> bool {
+        self.job(&alloc.job).is_some_and(|job| {
+            self.canary_deployment(job)
+                .is_some_and(|own| job.runs_alike(alloc.version, own.version))
+        })
     }
 
     /// The number of replicas of the job's current version that can receive traffic.
@@ -220,7 +261,7 @@ impl ApplyContext<'_> {
             return conflict(format!("deployment {id} of {} is promoted already", deployment.job));
         }
         self.count_allocs_of(&deployment.job);
-        let wanted = self.state.set_size(&job);
+        let wanted = self.state.least_set_size(&job);
         let ready = self.state.available_now(&deployment.job, &job);
         if ready < wanted {
             return conflict(format!(

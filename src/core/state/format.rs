@@ -46,7 +46,9 @@ pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
-/// agents' reports, and reasons of refusals; records of volumes, and their keys.
+/// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
+/// faults of nodes; canaries that grow with their share, and checks that fail while paused;
+/// `metrics.job`; PagerDuty, filters of receivers and silences, and inhibition by receiver.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -128,6 +130,7 @@ impl Command {
             Self::ReportAllocs { reports, .. } if reports.iter().any(AllocReport::needs_format_4) => {
                 FOURTH
             }
+            Self::SetNodeFault { .. } => FOURTH,
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
             Self::RecordBackup => THIRD,

@@ -54,6 +54,7 @@ mod restore;
 pub mod roles;
 pub mod policies;
 pub mod pools;
+pub mod proxies;
 pub mod runs;
 pub mod secrets;
 pub mod snapshot;
@@ -109,6 +110,7 @@ macro_rules! with_tables {
             frameworks: crate::frameworks::FrameworkTable => Framework,
             mesos_masters: crate::mesos_masters::MesosMasterTable => MesosMaster,
             volumes: crate::volumes::VolumeTable => Volume,
+            proxies: crate::proxies::ProxyTable => Proxy,
         }
     };
 }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use super::bulk::AllocAction;
 use super::{ApplyContext, Event, NodeChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{
-    NODE_LOSSES_KEPT, PROBATION_LOSSES, PROBATION_MS, PROBATION_MS_MAX, PROBATION_WITHIN_MS,
-    REQUEST_WORK_MAX,
+    MESSAGE_BYTES_MAX, NODE_LOSSES_KEPT, PROBATION_LOSSES, PROBATION_MS, PROBATION_MS_MAX,
+    PROBATION_WITHIN_MS, REQUEST_WORK_MAX, START_PROBATION_MS,
 };
 use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, NodeName};
-use crate::model::node::{Drain, Node, NodeSpec, NodeState};
+use crate::model::node::{Drain, Node, NodeFault, NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 
@@ -68,6 +68,7 @@ impl ApplyContext<'_> {
         });
         let node = Node {
             runtimes_since,
+            fault: known.as_ref().filter(|_| !another).and_then(|node| node.fault.clone()),
             spec: spec.clone(),
             state: NodeState::Ready,
             reason: reason.unwrap_or_default(),
@@ -112,7 +113,7 @@ impl ApplyContext<'_> {
             node: node.name.clone(),
             change,
             state: node.state,
-            message: node.reason.clone(),
+            message: node.shown_reason(),
         };
         self.work.add_each(self.state.projects.exclusive_constraints(), cost::LOOKUP);
         self.state.projects.index_node(&node.name, Some(&node));
@@ -230,7 +231,10 @@ impl ApplyContext<'_> {
         eligible: bool,
     ) -> Result<Reply, Rejected> {
         let mut node = self.require_node(name)?;
-        let relieved = eligible && (node.drain.is_some() || node.probation_until.is_some());
+        // Not at the end of a drain, which may be a pool's.
+        let ignores_fault = eligible && node.eligible && node.blocking_fault().is_some();
+        let relieved =
+            ignores_fault || (eligible && (node.drain.is_some() || node.probation_until.is_some()));
         if node.eligible == eligible && !relieved {
             return Ok(Reply::Done);
         }
@@ -239,8 +243,42 @@ impl ApplyContext<'_> {
             node.drain = None;
             node.end_probation();
         }
+        node.fault.iter_mut().for_each(|fault| fault.is_ignored |= ignores_fault);
         self.put_node(node, NodeChange::Eligibility);
         Ok(Reply::Done)
+    }
+
+    pub(super) fn set_node_fault(
+        &mut self,
+        name: &NodeName,
+        fault: Option<&str>,
+    ) -> Result<Reply, Rejected> {
+        let mut node = self.require_node(name)?;
+        if node.fault.as_ref().map(|known| known.message.as_str()) != fault {
+            node.fault = fault.map(|text| NodeFault { message: text.into(), is_ignored: false });
+            self.put_node(node, NodeChange::Eligibility);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Puts a node on probation after a start has failed for a reason of its own. At most a third
+    /// of the nodes, and never the last: if starts fail everywhere, the job is the likelier cause.
+    pub(super) fn record_start_fault(&mut self, name: &NodeName, error: &str) {
+        let Some(node) = self.state.node(name).filter(|node| node.is_schedulable()) else { return };
+        let mut node = Node::clone(node);
+        self.work.add_each(2 * self.state.nodes.len(), cost::SCAN);
+        let others = self.state.nodes().filter(|node| node.is_schedulable()).count() - 1;
+        let failing =
+            self.state.nodes().filter(|one| matches!(one.reason, Reason::StartsFailing { .. }));
+        let failing = failing.count();
+        if others == 0 || (failing > 0 && 2 * (failing + 1) > others) {
+            return;
+        }
+        let until = self.stamp.at + Millis(START_PROBATION_MS);
+        node.probation_until = Some(until);
+        let error = &error[..error.floor_char_boundary(MESSAGE_BYTES_MAX)];
+        node.reason = Reason::StartsFailing { until, error: error.into() };
+        self.put_node(node, NodeChange::Eligibility);
     }
 
     /// Ends the probation of a node.

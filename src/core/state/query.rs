@@ -315,6 +315,7 @@ impl State {
             version: alloc.version,
             index: alloc.index,
             grant: alloc.grant.clone(),
+            is_canary: self.is_canary(alloc),
             owners,
             spec,
         })

@@ -87,7 +87,8 @@ pub fn sentence(scaling: &ScalingState) -> String {
         Some(ScalingLimit::Quota) => "; held back by the quota of its project",
         Some(ScalingLimit::NoMeasurements) => "; not scaling down without measurements",
     };
-    format!("{} replica{}{why}{limit}", decision.to, if decision.to == 1 { "" } else { "s" })
+    let gap = if decision.gap.is_empty() { String::new() } else { format!(": {}", decision.gap) };
+    format!("{} replica{}{why}{limit}{gap}", decision.to, if decision.to == 1 { "" } else { "s" })
 }
 
 fn reading(input: &SignalReading) -> String {

@@ -16,7 +16,7 @@ pub struct NodeRow {
     pub name: String,
     /// The ID of its agent's data directory, as 16 hexadecimal digits.
     pub id: String,
-    /// `ready`, `probation`, `draining`, `suspect` (heartbeats are missing), `lost` or `left`.
+    /// `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`.
     pub state: String,
     /// The reason for the state; empty when ready.
     pub reason: String,
@@ -45,7 +45,7 @@ pub struct NodeRow {
     pub registered_at: Time,
     /// The last change of its state.
     pub state_since: Time,
-    /// It was lost too often and gets no new work until then; absent otherwise.
+    /// It was lost too often, or its starts fail, and it gets no new work until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Time>,
     /// When its agent last sent a heartbeat; absent if unknown, for example after a leader change.

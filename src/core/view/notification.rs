@@ -21,10 +21,10 @@ pub struct NotificationOwner {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReceiverDestination {
-    /// `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`.
+    /// `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The URL, for all types but `email`.
+    /// The URL, for all types but `email` [default for `pagerduty`: its Events API].
     pub url: String,
     /// The recipients of mail.
     pub email: Vec<String>,
@@ -38,6 +38,21 @@ pub struct ReceiverDestination {
     pub smtp_user: String,
     /// Its password.
     pub smtp_password: String,
+    /// The integration key of PagerDuty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub routing_key: String,
+    /// Further headers of each request, for example `Authorization`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// The template of a webhook's body [default: Alertmanager's JSON].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub template: String,
+    /// The template of the URL that gets a webhook's resolutions [default: `url`].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub resolve_url: String,
+    /// The console's address in links [default: that of the server that sends].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub console_url: String,
 }
 
 impl fmt::Debug for ReceiverDestination {
@@ -56,6 +71,9 @@ pub struct PutReceiver {
     pub local: bool,
     /// It gets only alerts with all of these labels.
     pub matchers: BTreeMap<String, String>,
+    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<String>,
     /// Alerts with the same values of these labels share a notification [default: alertname, project].
     pub group_by: Option<Vec<String>>,
     /// How long a change waits for others of its group [default: 5s].
@@ -73,13 +91,16 @@ pub struct ReceiverRow {
     pub project: Option<String>,
     /// Its name.
     pub name: String,
-    /// `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`.
+    /// `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
     #[serde(rename = "type")]
     pub kind: String,
     /// `unused`, `healthy` or `failing`.
     pub state: String,
     /// It gets only alerts with all of these labels.
     pub matchers: BTreeMap<String, String>,
+    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<String>,
     /// The labels by which alerts are grouped.
     pub group_by: Vec<String>,
     /// How long a change waits for others of its group.
@@ -104,10 +125,16 @@ pub struct ReceiverRow {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutSilence {
-    /// The name of the alerts.
+    /// The name of the alerts; empty: any.
     pub alert: String,
     /// Only alerts with all of these labels.
     pub matchers: BTreeMap<String, String>,
+    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<String>,
+    /// When it begins [default: now].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub starts_at: Option<Time>,
     /// How long it lasts, for example 2h.
     pub duration: String,
     /// The reason.
@@ -121,10 +148,16 @@ pub struct SilenceRow {
     pub id: u64,
     /// Its project; none: it applies to the whole cluster.
     pub project: Option<String>,
-    /// The name of the alerts.
+    /// The name of the alerts; empty: any.
     pub alert: String,
     /// Only alerts with all of these labels.
     pub matchers: BTreeMap<String, String>,
+    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<String>,
+    /// When it begins; absent if that was at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_at: Option<Time>,
     /// When it expires.
     pub until: Time,
     /// The caller that created it.

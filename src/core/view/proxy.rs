@@ -26,6 +26,16 @@ pub struct ProxyRow {
     pub ports: Vec<ProxyPort>,
 }
 
+/// The proxies of the cluster.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ProxyList {
+    /// Those that report.
+    pub items: Vec<ProxyRow>,
+    /// The names of those that have stopped reporting without signing off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<String>,
+}
+
 /// A port of a proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyPort {

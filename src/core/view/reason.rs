@@ -31,7 +31,11 @@ impl Render for Reason {
             }
             Self::CanaryStep { detail }
             | Self::CanaryFailed { detail }
+            | Self::NodeFault { detail }
             | Self::CanaryInconclusive { detail } => detail.to_string(),
+            Self::StartsFailing { until, error } => {
+                format!("on probation until {}: a task {error}", until.time_of_day())
+            }
             Self::KilledByFramework => "its framework killed it".into(),
             Self::GroupBusy { group } => format!("waits for its turn in the group {group}"),
             Self::TriggerPaused { kind, failures: 1 } => {

@@ -343,6 +343,8 @@ pub const OUTPUT_TAIL_BYTES_MAX: usize = 2048;
 pub const MESSAGE_BYTES_MAX: usize = 2048;
 /// Losses of a node that are recorded. Internal.
 pub const NODE_LOSSES_KEPT: usize = 16;
+/// The probation of a node on which a start has failed for a reason of the node, in milliseconds.
+pub const START_PROBATION_MS: u64 = 300_000;
 /// Recent losses that put a returning node on probation.
 pub const PROBATION_LOSSES: usize = 3;
 /// Time window in which losses of a node are counted, in milliseconds.

@@ -225,6 +225,8 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
         | Reason::VolumeChanged { .. }
+        | Reason::StartsFailing { .. }
+        | Reason::NodeFault { .. }
         | Reason::BudgetWarning { .. }
         | Reason::BudgetExhausted { .. }
         | Reason::BudgetReserved { .. }

@@ -1,18 +1,26 @@
 //! Evaluates the criteria of a running check, and combines their results.
 
+use std::collections::BTreeMap;
+
 use super::CheckInputs;
 use super::statistics::{self, Comparison, Proportion};
 use crate::model::checks::CheckVerdict::{self, Failed, Inconclusive, Passed, Pending};
-use crate::model::checks::{CanaryReport, StepProgress, VersionFigures, percent};
+use crate::model::checks::{AttemptCounts, CanaryReport, StepProgress, VersionFigures, percent};
 use crate::model::job::JobKind;
+use crate::model::measured::Measured;
 use crate::model::name::JobId;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Millis;
 use crate::state::checks::StepDecision;
 use crate::state::{Job, JobOutcome, State};
 
-/// How long a check waits for a proxy after its end: longer than a dead proxy is listed.
+/// How long a check waits after its end for a proxy, and for two samples of the canaries.
 const PROXY_GRACE_PERIOD: Millis = Millis::from_secs(30);
+const SAMPLE_GRACE_PERIOD: Millis = Millis::from_secs(60);
+/// Without `checks.errors`, the error rate that fails a version all the same, in thousandths.
+const OUTAGE_MARGIN: u16 = 500;
+static NO_ATTEMPTS: [AttemptCounts; 2] =
+    [const { AttemptCounts { errors: 0, times: BTreeMap::new() } }; 2];
 /// A check stores its figures this many times, but not more often than the interval.
 const REPORTS_PER_CHECK: u64 = 30;
 const REPORT_INTERVAL: Millis = Millis::from_secs(3);
@@ -23,7 +31,8 @@ type Finding = (CheckVerdict, String);
 /// The restarts of the old and the new version so far.
 pub(super) fn restarts(state: &State, job: &Job) -> [u64; 2] {
     let (id, mut sums) = (job.spec().id(), [0; 2]);
-    for alloc in state.allocs_of(&id) {
+    let is_sound = |node| state.node(node).is_none_or(|node| node.blocking_fault().is_none());
+    for alloc in state.allocs_of(&id).filter(|alloc| is_sound(&alloc.node)) {
         let count: u64 = alloc.tasks.values().map(|task| u64::from(task.restarts)).sum();
         sums[usize::from(job.runs_current(alloc.version))] += count;
     }
@@ -40,6 +49,8 @@ pub(super) struct RunningCheck<'a> {
     pub(super) elapsed: Millis,
     /// Whether all canaries are ready.
     pub(super) is_ready: bool,
+    /// It has paused the deployment: only an operator lets that continue, but it can still fail.
+    pub(super) is_paused: bool,
 }
 
 impl RunningCheck<'_> {
@@ -48,7 +59,10 @@ impl RunningCheck<'_> {
         let [old, new] = self.figures();
         let project = &self.job.spec().project;
         let test = checks.job.clone().map(|name| JobId { project: project.clone(), name });
-        let errors = checks.errors.map(|margin| self.errors(old, new, margin));
+        let errors = match checks.errors {
+            Some(margin) => Some(self.errors(old, new, margin)),
+            None => self.outage(old, new),
+        };
         let latency = checks.latency.map(|growth| self.latency(old, new, growth));
         let restarts = self.restarts(old.restarts, new.restarts);
         let query = checks.query.is_some().then(|| self.query());
@@ -86,6 +100,23 @@ impl RunningCheck<'_> {
         Some((decision, Some(report)))
     }
 
+    /// Without `checks.errors`, nothing unless most requests fail.
+    fn outage(&self, old: VersionFigures, new: VersionFigures) -> Option<Finding> {
+        let finding = self.errors(old, new, OUTAGE_MARGIN);
+        let is_total = new.requests > 0 && new.errors == new.requests;
+        let is_unknown = is_total || self.inputs.versions.gap().is_some();
+        (finding.0 == Failed || (is_unknown && finding.0 != Passed)).then_some(finding)
+    }
+
+    fn counts(&self) -> &[AttemptCounts; 2] {
+        self.inputs.versions.known().unwrap_or(&NO_ATTEMPTS)
+    }
+
+    /// Whether this is the one evaluation at its end, for which the test of significance is milder.
+    fn is_final(&self) -> bool {
+        self.is_over() && !self.is_paused
+    }
+
     fn is_over(&self) -> bool {
         self.elapsed >= self.time
     }
@@ -105,7 +136,7 @@ impl RunningCheck<'_> {
     fn figures(&self) -> [VersionFigures; 2] {
         let restarts = restarts(self.state, self.job);
         std::array::from_fn(|version| {
-            let counts = &self.inputs.versions[version];
+            let counts = &self.counts()[version];
             VersionFigures {
                 requests: counts.total(),
                 errors: counts.errors,
@@ -118,31 +149,31 @@ impl RunningCheck<'_> {
     fn errors(&self, old: VersionFigures, new: VersionFigures, margin: u16) -> Finding {
         let of =
             |one: VersionFigures| Proportion { bad: one.errors as f64, all: one.requests as f64 };
-        let found = statistics::errors(of(old), of(new), f64::from(margin) / 1e3, self.is_over());
+        let found = statistics::errors(of(old), of(new), f64::from(margin) / 1e3, self.is_final());
         self.measured(found, "error rate", [old.error_rate(), new.error_rate()], margin)
     }
 
     fn latency(&self, old: VersionFigures, new: VersionFigures, growth: u16) -> Finding {
-        let [before, after] = self.inputs.versions.each_ref().map(|counts| &counts.times);
-        let found = statistics::latency(before, after, f64::from(growth) / 1e3, self.is_over());
+        let [before, after] = self.counts().each_ref().map(|counts| &counts.times);
+        if statistics::lacks_baseline(self.counts()) {
+            return self.measured(Comparison::WithinLimit, "", Default::default(), growth);
+        }
+        let found = statistics::latency(before, after, f64::from(growth) / 1e3, self.is_final());
         self.measured(found, "p95 latency", [old.latency(), new.latency()], growth)
     }
 
     /// The result of a criterion that proxies measure.
     fn measured(&self, found: Comparison, what: &str, values: [String; 2], limit: u16) -> Finding {
-        let verdict = match (found, &self.inputs.missing_proxy) {
+        let verdict = match (found, self.inputs.versions.gap()) {
             (Comparison::Worse, _) => Failed,
             _ if !self.is_over() => Pending,
             (_, Some(_)) if self.overtime() < PROXY_GRACE_PERIOD => Pending,
-            (_, Some(proxy)) => {
-                let remedy = "upgrade it, or check its connection";
-                return (Inconclusive, format!("proxy {proxy} reports no counts; {remedy}"));
-            }
+            (_, Some(gap)) => return (Inconclusive, gap.to_owned()),
             (Comparison::WithinLimit, None) => Passed,
             (Comparison::Unknown, None) => Inconclusive,
         };
         let ([old, new], limit) = (values, percent(limit));
-        let detail = match self.inputs.versions.each_ref().map(|counts| counts.total()) {
+        let detail = match self.counts().each_ref().map(AttemptCounts::total) {
             [_, 0] => "no request has reached the canaries through a proxy".to_owned(),
             [before, after] => format!(
                 "{what} {new} in {after} requests, against {old} in {before} of the old version \
@@ -168,12 +199,24 @@ impl RunningCheck<'_> {
     fn query(&self) -> Finding {
         match &self.inputs.query {
             None => (Pending, String::new()),
-            Some(Err(why)) => (Inconclusive, format!("the query has no result: {why}")),
-            Some(Ok(values)) if values.is_empty() => {
+            Some(Measured::Missing(why)) => {
+                (Inconclusive, format!("the query has no result: {why}"))
+            }
+            Some(Measured::Partial(..)) if self.overtime() < SAMPLE_GRACE_PERIOD => {
+                (Pending, String::new())
+            }
+            Some(Measured::Partial(_, gap)) => {
+                (Inconclusive, format!("the query is incomplete: {gap}"))
+            }
+            Some(Measured::Complete(values)) if values.is_empty() => {
                 (Inconclusive, "the query finds no series".to_owned())
             }
-            Some(Ok(values)) if values.iter().all(|value| *value > 0.0) => (Passed, String::new()),
-            Some(Ok(_)) => (Failed, "the comparison of the query is false".to_owned()),
+            Some(Measured::Complete(values)) if values.iter().all(|value| *value > 0.0) => {
+                (Passed, String::new())
+            }
+            Some(Measured::Complete(_)) => {
+                (Failed, "the comparison of the query is false".to_owned())
+            }
         }
     }
 

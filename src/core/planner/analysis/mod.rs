@@ -9,19 +9,20 @@ use super::deployments::{DeploymentMode, mode};
 use super::progress::{PendingCondition, promotable_since};
 use crate::model::checks::{AttemptCounts, StepProgress, UpdateStep};
 use crate::model::deployment::Deployment;
+use crate::model::measured::Measured;
+use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::checks::{StepChange, StepDecision};
+use crate::state::format::FOURTH;
 
 /// The measurements of a running check.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct CheckInputs {
-    /// The sums of all proxies for the old and the new version.
-    pub versions: [AttemptCounts; 2],
-    /// A proxy that is up, but whose counts are missing or outdated.
-    pub missing_proxy: Option<String>,
-    /// The values of the [`due_query`], or why it has none; none until it is evaluated.
-    pub query: Option<Result<Vec<f64>, String>>,
+    /// The sums of the proxies for the old and the new version.
+    pub versions: Measured<[AttemptCounts; 2]>,
+    /// The values of the [`due_query`]; none until it is evaluated.
+    pub query: Option<Measured<Vec<f64>>>,
 }
 
 /// The query of a check whose time is over.
@@ -38,14 +39,19 @@ pub fn decide(
     deployment: &Deployment,
     inputs: &CheckInputs,
 ) -> Option<StepChange> {
-    let (steps, job) = (deployment.running_steps()?, state.job(&deployment.job)?);
+    let (steps, job) = (deployment.judged_steps()?, state.job(&deployment.job)?);
+    let is_paused = deployment.running_steps().is_none();
+    if is_paused && state.format() < FOURTH {
+        return None;
+    }
     let is_ready = matches!(mode(state, job, Some(deployment)), DeploymentMode::Beside(_))
         && promotable_since(state, now, job, deployment).is_some();
     let done = || (StepDecision::Finish(format!("{steps} is done").into()), None);
     let (decision, report) = match (steps.current(), steps.since) {
         (Some(UpdateStep::Check(time)), Some(since)) => {
             let elapsed = now.since(since);
-            check::RunningCheck { state, job, steps, inputs, time, elapsed, is_ready }.decide()?
+            check::RunningCheck { state, job, steps, inputs, time, elapsed, is_ready, is_paused }
+                .decide()?
         }
         // Until the canaries are ready, the deployment's deadline applies.
         _ if !is_ready => return None,
@@ -63,6 +69,7 @@ pub fn decide(
 
 /// What a deployment waits for while its canaries are ready.
 pub(super) fn step_wait(
+    state: &State,
     deployment: &Deployment,
     steps: &StepProgress,
     now: Timestamp,
@@ -84,6 +91,16 @@ pub(super) fn step_wait(
             (until, then) = (Some(since + time), "the deployment continues");
         }
         Some(UpdateStep::Traffic(_)) | None => {}
+    }
+    let mut canaries = state.live_of(id).filter(|alloc| state.is_canary(alloc));
+    let is_old = |node: &NodeName| state.node(node).is_some_and(|node| !node.labels_canaries());
+    if let Some(canary) =
+        canaries.find(|alloc| steps.spec.checks.query.is_some() && is_old(&alloc.node))
+    {
+        let node = &canary.node;
+        what.push_str(&format!(
+            " (warning: checks.query may miss the canary on {node}; upgrade its agent)"
+        ));
     }
     PendingCondition { what, since, until, then: then.to_owned() }
 }

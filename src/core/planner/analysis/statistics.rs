@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::checks::AttemptCounts;
+
 /// Standard deviations that rule out chance while a check runs, and at its end.
 const EARLY_Z: f64 = 4.5;
 const FINAL_Z: f64 = 3.0;
@@ -75,6 +77,12 @@ pub(super) fn p95(times: &BTreeMap<u32, u64>) -> Option<u32> {
         left -= *count as f64;
         (left < 0.0).then_some(*time)
     })
+}
+
+/// Whether the old version fails too often to have a latency, while the new one works.
+pub(super) fn lacks_baseline([old, new]: &[AttemptCounts; 2]) -> bool {
+    let (old_errors, new_times) = (old.errors as f64, total(&new.times));
+    old_errors >= REQUESTS_MIN && total(&old.times) < REQUESTS_MIN && new_times >= REQUESTS_MIN
 }
 
 /// Whether the new 95th percentile is at most `1 + growth` times the old one.

@@ -20,13 +20,13 @@ const JUMP: f64 = 1.25;
 /// A forecast counts from this many times the last load.
 const RISE: f64 = 1.01;
 
-/// The load on a service by one signal. Replicas that are neither measured nor missing are not ready.
+/// The load on a service by one signal. Replicas that are neither measured nor missing take no load.
 #[derive(Debug, Clone, Copy)]
 pub struct ServiceLoad {
     /// The sum over the measured replicas.
     pub total: f64,
     pub measured: u32,
-    /// Ready replicas without a measurement.
+    /// Replicas that are starting, or have no measurement.
     pub missing: u32,
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::ScalingInputs;
 use super::rule::{LoadFilter, PaceLimit, Stabilizer};
+use super::signals::NO_PROXY;
 use crate::model::autoscale::{
     AutoscalePolicy, ScalingCause, ScalingDecision, ScalingLimit, ScalingPace, ScalingSignal,
     SignalReading,
@@ -14,6 +15,7 @@ use crate::model::name::JobId;
 use crate::model::quota::QuotaUsage;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::autoscale::{ScalingAction, ScalingChange};
+use crate::state::format::FOURTH;
 use crate::state::{Job, State};
 
 /// After a longer gap between decisions, stabilization starts again.
@@ -63,7 +65,8 @@ impl ServiceScaler {
                 }
                 self.last = Some((now, job.created_at));
                 let decision = self.decide(state, id, job, policy, inputs);
-                let has_new_limit = decision.limit != known.decision.limit
+                let has_new_limit = (decision.limit, &decision.gap)
+                    != (known.decision.limit, &known.decision.gap)
                     && (known.decision.limit.is_none() || now.since(known.at) >= REPORT_DELAY);
                 (decision.to != from || has_new_limit).then_some(decision)?
             }
@@ -81,11 +84,14 @@ impl ServiceScaler {
         inputs: &ScalingInputs,
     ) -> ScalingDecision {
         let (now, from) = (inputs.now, job.replicas());
-        let mut readings = Vec::new();
+        // Also for other signals: a proxy that is cut off knows only the replicas that it had.
+        let (mut readings, mut gap) = (Vec::new(), inputs.traffic_gap(state, job));
         for &(signal, target) in &policy.targets {
             let load = inputs.load(state, (id, job), signal, target as f64 / 1000.0);
-            let load = load
-                .map(|load| if signal == ScalingSignal::Cpu { self.cpu.apply(load) } else { load });
+            gap = gap.or_else(|| load.gap().map(str::to_owned));
+            let load = load.known().map(|load| {
+                if signal == ScalingSignal::Cpu { self.cpu.apply(*load) } else { *load }
+            });
             let replicas = load.map_or(from, |load| match (signal, load.replicas(from)) {
                 // An idle replica uses some of both.
                 (ScalingSignal::Memory, 1) => 0,
@@ -102,6 +108,7 @@ impl ServiceScaler {
         let is_requested =
             traffic.into_iter().flatten().any(|one| one.active > 0 || one.rate > 0.0);
         let lacks_proxy = policy.min == 0 && traffic.is_none() && !job.spec().expose.is_empty();
+        let gap = gap.or_else(|| lacks_proxy.then(|| NO_PROXY.to_owned()));
         let is_deploying = state.latest_deployment(job).is_some_and(|latest| latest.active());
         let scheduled = policy.schedule.iter().filter(|one| one.applies_at(now));
         let predicted = inputs.predicted.get(id).copied().filter(|_| policy.predict).unwrap_or(0);
@@ -112,7 +119,7 @@ impl ServiceScaler {
             (scheduled.map(|one| one.min).max().unwrap_or(0), ScalingCause::Schedule),
             (u32::from(is_requested), ScalingCause::Requested),
             (u32::from(is_deploying), ScalingCause::Submitted),
-            (from.min(u32::from(lacks_proxy)), ScalingCause::Load),
+            (if gap.is_some() { from } else { 0 }, ScalingCause::Load),
         ]
         .into_iter()
         .fold((0, ScalingCause::Idle), higher);
@@ -130,8 +137,7 @@ impl ServiceScaler {
             next
         };
 
-        let is_unmeasured = lacks_proxy || readings.iter().any(|(_, one)| one.value.is_none());
-        self.unmeasured_since = is_unmeasured.then_some(self.unmeasured_since.unwrap_or(now));
+        self.unmeasured_since = gap.is_some().then_some(self.unmeasured_since.unwrap_or(now));
         let was_unmeasured = job
             .scaling
             .as_ref()
@@ -152,7 +158,9 @@ impl ServiceScaler {
             (false, _) => cause,
         };
         let inputs = readings.into_iter().map(|(_, reading)| reading).collect();
-        ScalingDecision { from, to, cause, inputs, limit }
+        let is_shown = limit == Some(ScalingLimit::NoMeasurements) && state.format() >= FOURTH;
+        let gap = gap.filter(|_| is_shown).unwrap_or_default();
+        ScalingDecision { from, to, cause, inputs, limit, gap }
     }
 }
 

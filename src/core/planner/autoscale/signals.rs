@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::rule::{ServiceLoad, WARM_UP_MS};
+use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::autoscale::ScalingSignal;
+use crate::model::measured::Measured;
 use crate::model::name::{AllocId, JobId};
 use crate::model::proxy::ServiceTraffic;
 use crate::model::time::Timestamp;
@@ -12,6 +14,10 @@ use crate::state::{Job, State};
 
 /// With fewer responses in a report, a single one would decide the latency.
 const RESPONSES_MIN: u64 = 10;
+/// After running for this long, a replica that becomes ready needs no warm-up.
+const INITIALIZATION_MS: u64 = 300_000;
+pub(super) const NO_PROXY: &str = "no proxy reports its traffic";
+const NO_RESULT: &str = "autoscale.query has no result";
 
 /// The measurements for all autoscaled services. What is not measured is absent.
 #[derive(Debug, Default)]
@@ -22,57 +28,104 @@ pub struct ScalingInputs {
     pub usage: BTreeMap<AllocId, (f64, u64)>,
     /// An entry for each proxy and port.
     pub traffic: BTreeMap<JobId, Vec<ServiceTraffic>>,
-    pub queries: BTreeMap<JobId, f64>,
+    /// A proxy whose reports have stopped, but which is not lost in the state yet.
+    pub late_proxy: Option<String>,
+    pub queries: BTreeMap<JobId, Measured<f64>>,
     /// The replicas that a forecast calls for.
     pub predicted: BTreeMap<JobId, u32>,
 }
 
 impl ScalingInputs {
-    /// The load by one signal; none without measurements.
+    /// What is missing from the traffic of an exposed service.
+    pub(super) fn traffic_gap(&self, state: &State, job: &Job) -> Option<String> {
+        let late = self.late_proxy.as_ref().filter(|_| !job.spec().expose.is_empty());
+        state.proxies().gap(job.spec()).or_else(|| late.cloned())
+    }
+
+    /// The load by one signal.
     pub(super) fn load(
         &self,
         state: &State,
         (id, job): (&JobId, &Job),
         signal: ScalingSignal,
         target: f64,
-    ) -> Option<ServiceLoad> {
-        let whole = |total: f64| {
-            let load = ServiceLoad { total: total / target, measured: job.replicas(), missing: 0 };
-            total.is_finite().then_some(load)
+    ) -> Measured<ServiceLoad> {
+        let whole = |total: f64| ServiceLoad {
+            total: total / target,
+            measured: job.replicas(),
+            missing: 0,
         };
-        let latency = match signal {
-            ScalingSignal::Backlog => return whole(backlog(state, id, job)? as f64),
-            ScalingSignal::Query => return whole(*self.queries.get(id)?),
-            ScalingSignal::Requests => {
-                return whole(self.traffic.get(id)?.iter().map(|one| one.rate).sum());
+        let missing = |what: &str| Measured::Missing(what.to_owned());
+        let latency = match (signal, self.traffic.get(id)) {
+            (ScalingSignal::Backlog, _) => {
+                let found = backlog(state, id, job).map(|count| whole(count as f64));
+                let none = || missing("the topic of autoscale.backlog, or its grant, is missing");
+                return found.map_or_else(none, Measured::Complete);
             }
-            _ if job.replicas() == 0 => return whole(0.0),
-            ScalingSignal::Latency => Some(latency(self.traffic.get(id)?)?),
-            ScalingSignal::Cpu | ScalingSignal::Memory => None,
+            (ScalingSignal::Query, _) => {
+                let found = self.queries.get(id);
+                let found = found.filter(|one| one.known().is_none_or(|value| value.is_finite()));
+                return found.map_or_else(|| missing(NO_RESULT), |one| one.clone().map(whole));
+            }
+            (ScalingSignal::Requests, Some(traffic)) => {
+                let rate = traffic.iter().map(|one| one.rate).sum();
+                return Measured::new(whole(rate), self.traffic_gap(state, job));
+            }
+            (ScalingSignal::Requests, None) => return missing(NO_PROXY),
+            _ if job.replicas() == 0 => return Measured::Complete(whole(0.0)),
+            (ScalingSignal::Latency, None) => return missing(NO_PROXY),
+            (ScalingSignal::Latency, Some(traffic)) => match latency(traffic) {
+                None => return missing("its requests get no responses"),
+                found => found,
+            },
+            (ScalingSignal::Cpu | ScalingSignal::Memory, _) => None,
         };
+        // None: it counts as at the target.
         let mut replicas: BTreeMap<u32, Option<f64>> = BTreeMap::new();
-        for alloc in state
-            .live_of(id)
-            .filter(|alloc| alloc.index < job.replicas() && state.serves(job, alloc))
-        {
+        let mut gap = None;
+        for alloc in state.live_of(id).filter(|alloc| alloc.is_active()) {
             let used = self.usage.get(&alloc.id).map(|(cores, bytes)| match signal {
                 ScalingSignal::Cpu => 100_000.0 * cores / alloc.reserved.cpu_milli as f64,
                 _ => 100.0 * *bytes as f64 / alloc.reserved.memory as f64,
             });
-            let is_warm = self.now.since(alloc.ready_since).0 >= WARM_UP_MS;
-            let value = latency.or(used).filter(|value| is_warm && value.is_finite());
+            let value = latency.or(used).filter(|value| value.is_finite());
+            // An overloaded replica may fail its readiness check.
+            let is_unready =
+                latency.is_none() && alloc.status == AllocStatus::Running && !alloc.available();
+            let is_busy = value.is_some_and(|value| value > target);
+            if !(state.serves(job, alloc) || (is_unready && (alloc.was_ready() || is_busy))) {
+                continue;
+            }
+            if value.is_none() && self.is_warm(alloc) {
+                gap = Some(format!("node {} reports no usage of its replicas", alloc.node));
+            }
+            let value = value.filter(|_| self.is_warm(alloc));
             // Two versions of a replica share its work, but each has its own memory.
             let join = |a: f64, b: f64| if signal == ScalingSignal::Cpu { a + b } else { a.max(b) };
             let known = replicas.entry(alloc.index).or_default();
             *known = [*known, value].into_iter().flatten().reduce(join);
         }
         let measured = replicas.values().flatten().count() as u32;
+        if measured == 0 {
+            return Measured::Missing(gap.unwrap_or_else(|| "no replica is ready".to_owned()));
+        }
         let total = replicas.values().flatten().sum::<f64>() / target;
-        (measured > 0).then_some(ServiceLoad {
-            total,
-            measured,
-            missing: replicas.len() as u32 - measured,
-        })
+        Measured::new(
+            ServiceLoad { total, measured, missing: replicas.len() as u32 - measured },
+            gap,
+        )
+    }
+
+    /// Whether its usage is no longer that of its start. Under overload, readiness comes and goes.
+    fn is_warm(&self, alloc: &Allocation) -> bool {
+        let has_passed = |since: Timestamp, time: u64| self.now.since(since).0 >= time;
+        let running_since = alloc.changed_at;
+        alloc.was_ready()
+            && (has_passed(running_since, INITIALIZATION_MS)
+                || has_passed(
+                    if alloc.ready { alloc.ready_since } else { running_since },
+                    WARM_UP_MS,
+                ))
     }
 }
 

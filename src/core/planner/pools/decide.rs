@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::health::mass_loss;
 use super::trial::{Trial, is_system, work_on};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::job::JobKind;
@@ -15,6 +16,8 @@ use crate::state::{Command, State};
 
 /// Nodes whose reasons to stay are named in the status.
 const NAMED_NODES: usize = 3;
+/// Nodes that are lost within this time may have the same cause.
+const SAME_FAULT_MS: u64 = 60_000;
 
 struct PoolPlanner<'s> {
     state: &'s State,
@@ -35,10 +38,14 @@ pub fn decide(state: &State, pool: &Pool, now: Timestamp) -> Option<Command> {
     planner.follow_stops();
     planner.follow_members();
     planner.follow_boots();
-    planner.stop_lost();
+    let halt = mass_loss(state, &planner.status);
+    if halt.is_none() {
+        planner.stop_lost();
+    }
     let mut growth = planner.grow();
     growth.truncate(growth.floor_char_boundary(MESSAGE_BYTES_MAX));
-    let shrinking = planner.shrink();
+    let shrinking =
+        planner.shrink(halt.or_else(|| state.proxies().lost().next().map(|proxy| proxy.gap())));
     let mut status = PoolStatus { growth, shrinking, ..planner.status };
     if status.booting.is_empty() && status.demand_since.is_none() {
         status.not_joined = None;
@@ -186,10 +193,21 @@ impl<'s> PoolPlanner<'s> {
 
     /// Frees the share of `max` that a dead host has, unless an operator has set it aside.
     fn stop_lost(&mut self) {
+        // After a partition, agents return one by one.
+        let returned = self.state.nodes().filter(|node| node.state == NodeState::Ready);
+        let returned = returned.filter_map(|node| Some((*node.losses.last()?, node.state_since)));
+        let returned: Vec<_> =
+            returned.filter(|(_, at)| self.now.since(*at) < self.spec.boot_timeout).collect();
+        let is_due = |lost_at: Timestamp| {
+            let is_together =
+                |other: Timestamp| other.ahead_of(lost_at).unsigned_abs() < SAME_FAULT_MS;
+            self.now.since(lost_at) >= self.spec.boot_timeout
+                && !returned.iter().any(|(other, _)| is_together(*other))
+        };
         let lost = self.members().into_iter().find(|node| {
             node.state != NodeState::Ready
                 && node.eligible
-                && self.now.since(node.state_since) >= self.spec.boot_timeout
+                && is_due(node.state_since)
                 && self.state.allocs_on(&node.name).all(|alloc| alloc.ended())
                 && self.data_on(&node.name).is_none()
         });
@@ -345,7 +363,9 @@ impl<'s> PoolPlanner<'s> {
         let waiting = self.trial().waiting();
         let undo = Command::SetEligibility { node: name.clone(), eligible: true };
         let is_busy = self.state.allocs_on(name).any(|alloc| !alloc.ended());
-        if self.status.demand_since.is_some()
+        if node.state == NodeState::Lost {
+            Some("it is lost, and its work may still run".into())
+        } else if self.status.demand_since.is_some()
             || (waiting > 0 && self.trial().after(undo).waiting() < waiting)
         {
             Some("work is waiting".into())
@@ -358,10 +378,10 @@ impl<'s> PoolPlanner<'s> {
         }
     }
 
-    /// Returns why the pool shrinks, or does not.
-    fn shrink(&mut self) -> String {
+    /// Returns why the pool shrinks, or does not. `gap` is what is unknown about the cluster.
+    fn shrink(&mut self, gap: Option<String>) -> String {
         if let Some(name) = self.status.draining.take() {
-            if let Some(why) = self.reason_to_cancel(&name) {
+            if let Some(why) = gap.clone().or_else(|| self.reason_to_cancel(&name)) {
                 let message = format!("keeping {name}: {why}");
                 self.events.push((PoolEvent::Cancelled, message.clone()));
                 return message;
@@ -374,6 +394,9 @@ impl<'s> PoolPlanner<'s> {
             self.stop(&name, PoolEvent::Shrinking, "is drained");
         }
         let before = std::mem::take(&mut self.status.unneeded);
+        if let Some(gap) = gap {
+            return gap;
+        }
         if self.available() <= self.spec.min {
             return format!("min is {}", self.spec.min);
         }

@@ -71,11 +71,13 @@ pub enum NodeRefusal {
     },
     /// It already runs the system job.
     HasReplica,
-    /// It was lost too often, and gets no new work until it has stayed connected for a while.
+    /// It was lost too often, or its starts fail, and it gets no new work for a while.
     Probation {
         /// The end of the probation.
         until: Timestamp,
     },
+    /// Its agent reports a fault of the host.
+    Degraded { why: String },
     /// The replica is being moved off it.
     Leaving,
     /// The replica's data is on this node, which can't take it.
@@ -130,6 +132,7 @@ impl NodeRefusal {
             Self::GroupElsewhere { .. } => "apart",
             Self::HasReplica => "has_copy",
             Self::Probation { .. } => "probation",
+            Self::Degraded { .. } => "node_fault",
             Self::Leaving => "leaving",
             Self::Data { .. } => "data",
             Self::Volume(wait) => wait.code(),
@@ -186,6 +189,7 @@ impl NodeRefusal {
             | Self::TooSmall { .. }
             | Self::Reserved { .. }
             | Self::ProjectConstraint { .. }
+            | Self::Degraded { .. }
             | Self::Probation { .. } => format!("is {self}"),
             Self::Constraint { rule } => format!("does not match the constraint {rule}"),
             Self::PortTaken { port } => format!("has port {port} in use"),
@@ -235,6 +239,7 @@ impl fmt::Display for NodeRefusal {
             }
             Self::HasReplica => f.write_str("already has a replica"),
             Self::Probation { until } => write!(f, "on probation until {}", until.time_of_day()),
+            Self::Degraded { why } => write!(f, "degraded: {why}"),
             Self::Leaving => f.write_str("the replica is being moved off this node"),
             Self::Data { node, why } => {
                 write!(f, "its data is on {}", Self::describe_node(node, why.as_deref()))
@@ -426,6 +431,9 @@ fn status_refusal(node: &Node) -> Option<NodeRefusal> {
     }
     if !node.eligible {
         return Some(NodeRefusal::NotEligible);
+    }
+    if let Some(why) = node.blocking_fault() {
+        return Some(NodeRefusal::Degraded { why: why.to_owned() });
     }
     node.probation_until.map(|until| NodeRefusal::Probation { until })
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::autoscale::{ScalingInputs, ServiceScaler};
 use crate::jobfile::{self, Format};
+use crate::model::measured::Measured;
 use crate::model::project::SettingsPatch;
 use crate::model::proxy::ServiceTraffic;
 use crate::model::quota::Measure;
@@ -11,6 +12,7 @@ use crate::state::Job;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
+use crate::state::proxies::ProxyChange;
 use crate::state::runs::RunChange;
 use crate::state::topics::{PutMode, TopicChange};
 
@@ -25,12 +27,14 @@ struct Scenario {
     cluster: Cluster,
     scaler: ServiceScaler,
     inputs: ScalingInputs,
+    /// The cores of allocations that don't share the load; NaN: not measured.
+    own_usage: BTreeMap<AllocId, f64>,
 }
 
 impl Scenario {
     fn new(keys: &str) -> Self {
-        let (scaler, inputs) = Default::default();
-        let mut this = Self { cluster: Cluster::new(3), scaler, inputs };
+        let (scaler, inputs, own_usage) = Default::default();
+        let mut this = Self { cluster: Cluster::new(3), scaler, inputs, own_usage };
         this.cluster.apply(Command::RaiseFormat { format: FORMAT });
         this.submit(1, keys);
         this
@@ -60,6 +64,8 @@ impl Scenario {
             let ready: Vec<_> = state.live_of(&web()).filter(|alloc| alloc.available()).collect();
             let each = cores.map(|cores| (cores / ready.len() as f64, 80_u64 << 20));
             self.inputs.usage = ready.iter().filter_map(|alloc| Some((alloc.id, each?))).collect();
+            self.inputs.usage.extend(self.own_usage.iter().map(|(id, cores)| (*id, (*cores, 0))));
+            self.inputs.usage.retain(|_, (cores, _)| !cores.is_nan());
             self.inputs.now = self.cluster.now;
             if let Some(change) = self.scaler.plan(state, &web(), &self.inputs) {
                 self.cluster.apply(change.into());
@@ -67,6 +73,25 @@ impl Scenario {
             self.cluster.settle();
         }
         self.job().replicas()
+    }
+
+    fn replica(&self, index: u32) -> Arc<Allocation> {
+        self.cluster.state.live_in(&web(), index).next().unwrap().clone()
+    }
+
+    /// A replica fails its readiness check, and uses these cores.
+    fn set_unready(&mut self, index: u32, cores: f64) {
+        let alloc = self.replica(index);
+        self.own_usage.insert(alloc.id, cores);
+        self.cluster.report(&alloc, |report| report.ready = false);
+    }
+
+    fn replica_count(&self) -> usize {
+        self.cluster.running("shop/web").len()
+    }
+
+    fn serving(&self) -> Vec<u32> {
+        self.cluster.state.endpoints(&web(), self.job()).map(|alloc| alloc.index).collect()
     }
 
     fn traffic(&mut self, rate: f64, active: u32, latencies: &[(u64, u32)]) {
@@ -98,14 +123,14 @@ fn a_new_leader_waits_a_whole_window() {
 #[test]
 fn a_query_without_a_result_scales_nothing_down_and_zero_does() {
     let mut s = Scenario::new("autoscale: { min: 0, max: 9, query: { expr: a, per_replica: 10 } }");
-    s.inputs.queries.insert(web(), 35.0);
+    s.inputs.queries.insert(web(), Measured::Complete(35.0));
     assert_eq!(s.run(1, None), 4);
-    s.inputs.queries.insert(web(), f64::NAN);
+    s.inputs.queries.insert(web(), Measured::Complete(f64::NAN));
     assert_eq!(s.run(400, None), 4);
-    assert!(s.sentence().ends_with("not scaling down without measurements"));
-    s.inputs.queries.insert(web(), 0.0);
+    assert!(s.sentence().ends_with("without measurements: autoscale.query has no result"));
+    s.inputs.queries.insert(web(), Measured::Complete(0.0));
     assert_eq!(s.run(310, None), 0);
-    s.inputs.queries.insert(web(), 1.0);
+    s.inputs.queries.insert(web(), Measured::Complete(1.0));
     assert_eq!(s.run(1, None), 1);
 }
 
@@ -207,4 +232,99 @@ fn a_backlog_scales_from_zero_and_a_missing_subscription_starts_one_replica() {
     let (spec, mode) = (Default::default(), PutMode::Create);
     s.cluster.apply(TopicChange::Subscribe { topic, subscription, spec, mode }.into());
     assert_eq!(s.run(60, None), 4);
+}
+
+#[test]
+fn scaling_down_replaces_an_unready_replica_and_keeps_a_ready_one_meanwhile() {
+    for policy in ["autoscale: { min: 1, max: 6, cpu: 70% }", "priority: 50"] {
+        let mut s = Scenario::new(&format!("replicas: 3, {policy}"));
+        let broken = s.replica(0).id;
+        s.set_unready(0, 0.0);
+        s.run(20, Some(0.001));
+        let end = s.cluster.now + Millis::from_secs(400);
+        if s.job().scaling.is_none() {
+            s.cluster.apply(Command::ScaleJob { job: web(), replicas: 1 });
+        }
+        while s.cluster.now < end {
+            s.cluster.now = s.cluster.now + Millis(1000);
+            s.inputs.now = s.cluster.now;
+            if let Some(change) = s.scaler.plan(&s.cluster.state, &web(), &s.inputs) {
+                s.cluster.apply(change.into());
+            }
+            s.cluster.step(
+                |one| if one.id.0 > 3 { AllocStatus::Starting } else { AllocStatus::Running },
+            );
+            assert!(!s.serving().is_empty(), "{policy}");
+            if s.job().replicas() == 1
+                && s.cluster.state.alloc(broken).is_some_and(|one| one.ended())
+            {
+                break;
+            }
+        }
+        assert_eq!((s.job().replicas(), s.serving()), (1, vec![1]), "{policy}");
+        s.cluster.apply(Command::DrainNode { node: s.replica(1).node.clone(), deadline: None });
+        s.cluster
+            .step(|one| if one.index == 0 { AllocStatus::Starting } else { AllocStatus::Running });
+        assert_eq!(s.serving(), [1], "{policy}");
+        s.cluster.settle();
+        assert_eq!((s.serving(), s.replica_count()), (vec![0], 1), "{policy}");
+    }
+}
+
+#[test]
+fn a_replica_beyond_the_number_makes_way_for_one_that_has_no_node() {
+    let mut s = Scenario::new("replicas: 3, placement: { max_per_node: 1 }");
+    s.cluster.silent.insert(s.replica(0).node.clone());
+    s.cluster.live_through(Millis::from_secs(60));
+    s.cluster.apply(Command::ScaleJob { job: web(), replicas: 2 });
+    s.cluster.settle();
+    assert_eq!(s.serving(), [0, 1]);
+}
+
+#[test]
+fn overloaded_replicas_that_fail_readiness_count_as_load() {
+    for (replicas, unready, expected) in [(1, 1, 2), (4, 3, 6)] {
+        let mut s = Scenario::new(&format!(
+            "replicas: {replicas}, autoscale: {{ min: 1, max: 6, cpu: 70% }}"
+        ));
+        s.run(20, Some(0.002));
+        (0..unready).for_each(|index| s.set_unready(index, 0.12));
+        assert_eq!(s.run(400, Some(0.002)), expected);
+    }
+}
+
+#[test]
+fn a_replica_without_usage_keeps_the_service_from_shrinking_but_not_from_growing() {
+    let mut s = Scenario::new(&format!("replicas: 4, {BY_CPU}"));
+    s.own_usage.insert(s.replica(0).id, f64::NAN);
+    assert_eq!(s.run(400, Some(0.001)), 4);
+    assert!(s.sentence().ends_with("reports no usage of its replicas"), "{}", s.sentence());
+    assert!(s.run(5, Some(0.6)) > 4);
+}
+
+#[test]
+fn a_partial_query_only_adds_replicas() {
+    let mut s = Scenario::new("autoscale: { min: 0, max: 9, query: { expr: a, per_replica: 10 } }");
+    for (value, expected) in [(35.0, 4), (0.0, 4)] {
+        s.inputs.queries.insert(web(), Measured::Partial(value, "node n9 is lost".into()));
+        assert_eq!(s.run(400, None), expected);
+    }
+}
+
+#[test]
+fn a_lost_proxy_is_no_idle_one_until_it_is_removed() {
+    let mut s =
+        Scenario::new(&format!("autoscale: {{ min: 0, max: 6, requests: 2/s }}, {EXPOSED}"));
+    for (name, groups) in [("p1", Vec::new()), ("p2", vec!["other".parse().unwrap()])] {
+        s.cluster.apply(ProxyChange::Report(name.parse().unwrap(), groups).into());
+        s.cluster.apply(ProxyChange::SetState(name.parse().unwrap(), NodeState::Lost).into());
+    }
+    s.traffic(8.0, 1, &[]);
+    assert_eq!(s.run(30, Some(0.01)), 4);
+    s.traffic(0.0, 0, &[]);
+    s.scaler = ServiceScaler::default();
+    assert_eq!(s.run(400, Some(0.01)), 4);
+    assert!(s.sentence().ends_with("run: orch proxy rm p1"), "{}", s.sentence());
+    s.cluster.apply(ProxyChange::Remove("p1".parse().unwrap()).into());
+    assert_eq!(s.run(330, Some(0.01)), 0);
 }

@@ -4,7 +4,8 @@ use super::*;
 use crate::analysis::{CheckInputs, decide};
 use crate::jobfile::{self, Format};
 use crate::model::checks::{AttemptCounts, StepProgress};
-use crate::state::format::THIRD;
+use crate::model::measured::Measured;
+use crate::state::format::{FOURTH, THIRD};
 
 fn read(text: &str) -> JobSpec {
     jobfile::read(text, Format::Yaml).unwrap().remove(0)
@@ -21,19 +22,31 @@ fn web(version: u32, checks: &str) -> JobSpec {
 /// 1,000 successes of each version, and these errors of the new one.
 fn measured(errors: u64) -> CheckInputs {
     let versions = [0, errors].map(|errors| AttemptCounts { errors, times: [(9000, 1000)].into() });
-    CheckInputs { versions, ..CheckInputs::default() }
+    counted(versions)
+}
+
+fn counted(versions: [AttemptCounts; 2]) -> CheckInputs {
+    CheckInputs { versions: Measured::Complete(versions), query: None }
+}
+
+fn failures(errors: u64) -> AttemptCounts {
+    AttemptCounts { errors, times: [].into() }
 }
 
 /// Version 2 at the start of its check.
 fn in_check(checks: &str) -> Cluster {
+    in_check_at(THIRD, checks)
+}
+
+fn in_check_at(format: u32, checks: &str) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.apply(Command::RaiseFormat { format: THIRD });
+    cluster.apply(Command::RaiseFormat { format });
     for version in [1, 2] {
         cluster.submit(web(version, checks));
         cluster.settle();
     }
-    after(&mut cluster, 0, &CheckInputs::default());
-    assert_eq!(cluster.waits("web"), "step 2 of 5 (check 10m)");
+    after(&mut cluster, 0, &counted(Default::default()));
+    assert!(cluster.waits("web").starts_with("step 2 of 5 (check 10m)"));
     cluster
 }
 
@@ -114,8 +127,10 @@ fn an_abort_in_a_pause_ends_the_traffic_also_without_a_revert() {
 
 #[test]
 fn missing_data_pauses_until_a_resume_repeats_the_check() {
-    let older_proxy = CheckInputs { missing_proxy: Some("p1".into()), ..measured(0) };
-    for (inputs, why) in [(CheckInputs::default(), "no request"), (older_proxy, "proxy p1")] {
+    let counts = measured(0).versions.known().unwrap().clone();
+    let older_proxy =
+        CheckInputs { versions: Measured::Partial(counts, "proxy p1".into()), query: None };
+    for (inputs, why) in [(counted(Default::default()), "no request"), (older_proxy, "proxy p1")] {
         let mut cluster = in_check("errors: 1%");
         after(&mut cluster, 630, &inputs);
         after(&mut cluster, 3600, &measured(0));
@@ -133,7 +148,11 @@ fn an_empty_query_result_neither_passes_nor_fails() {
         (vec![1.0, 0.0], DeploymentStatus::Failed, "is false"),
     ] {
         let mut cluster = in_check("query: 'up > 0'");
-        after(&mut cluster, 600, &CheckInputs { query: Some(Ok(values)), ..measured(0) });
+        after(
+            &mut cluster,
+            600,
+            &CheckInputs { query: Some(Measured::Complete(values)), ..measured(0) },
+        );
         assert_stopped(&cluster, status, why);
     }
 }
@@ -199,4 +218,71 @@ fn the_job_of_a_check_has_to_exist_and_to_succeed_in_time() {
         after(&mut cluster, 900, &measured(0));
         assert_stopped(&cluster, status, why);
     }
+}
+
+#[test]
+fn canaries_grow_before_they_get_their_share() {
+    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    after(&mut cluster, 600, &measured(0));
+    assert_eq!((steps(&cluster).done, steps(&cluster).share()), (2, Some(50)));
+    after(&mut cluster, 1, &measured(0));
+    assert_eq!((steps(&cluster).share(), serving(&cluster)), (Some(500), vec![1, 2, 1, 2, 1]));
+}
+
+#[test]
+fn a_check_that_has_paused_still_fails_but_never_passes_by_itself() {
+    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    after(&mut cluster, 600, &counted(Default::default()));
+    after(&mut cluster, 600, &measured(0));
+    assert_stopped(&cluster, DeploymentStatus::Paused, "no request");
+    after(&mut cluster, 1, &measured(500));
+    assert_stopped(&cluster, DeploymentStatus::Failed, "error rate");
+    assert_eq!(serving(&cluster), [1; 3]);
+}
+
+#[test]
+fn a_fix_for_a_version_that_only_fails_passes_its_latency() {
+    let mut cluster = in_check("errors: 1%, latency: +20%");
+    let new = AttemptCounts { errors: 0, times: [(9000, 1000)].into() };
+    after(&mut cluster, 600, &counted([failures(1000), new]));
+    assert!(steps(&cluster).awaits_operator());
+}
+
+#[test]
+fn a_version_that_fails_every_request_passes_no_check() {
+    for (errors, status) in [(3, DeploymentStatus::Failed), (0, DeploymentStatus::Paused)] {
+        let mut cluster = in_check("query: 'vector(1) > 0'");
+        let old = AttemptCounts { errors: 0, times: [(9000, errors * 300)].into() };
+        let query = Some(Measured::Complete(vec![1.0]));
+        after(&mut cluster, 600, &CheckInputs { query, ..counted([old, failures(200)]) });
+        assert_stopped(&cluster, status, "error rate 100.00%");
+    }
+}
+
+#[test]
+fn a_query_without_the_canaries_waits_and_then_pauses() {
+    let mut cluster = in_check("query: 'max(broken) < 1'");
+    assert!(cluster.waits("web").contains("warning: checks.query may miss the canary on n"));
+    let inputs = CheckInputs {
+        query: Some(Measured::Partial(vec![1.0], "no samples".into())),
+        ..measured(0)
+    };
+    after(&mut cluster, 650, &inputs);
+    assert_eq!(
+        (cluster.deployment("web").status, steps(&cluster).done),
+        (DeploymentStatus::Running, 1)
+    );
+    after(&mut cluster, 10, &inputs);
+    assert_stopped(&cluster, DeploymentStatus::Paused, "no samples");
+}
+
+#[test]
+fn canaries_that_a_share_adds_are_not_waited_for_if_they_do_not_fit() {
+    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    for node in cluster.state.clone().nodes() {
+        cluster.apply(Command::SetEligibility { node: node.name.clone(), eligible: false });
+    }
+    after(&mut cluster, 600, &measured(0));
+    assert!(steps(&cluster).awaits_operator());
+    cluster.apply(Command::PromoteDeployment { deployment: DeploymentId(2) });
 }

@@ -160,7 +160,44 @@ fn a_node_with_data_stays_even_if_it_is_lost_and_its_job_is_stopped() {
     cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: false });
     assert_eq!(pool_after(&mut cluster, 400).status.shrinking, "a has data of db");
     join(&mut cluster, "b");
-    cluster.silent.extend(["a", "b"].map(|name| name.parse::<NodeName>().unwrap()));
-    pool_after(&mut cluster, 700);
-    assert!(cluster.state.nodes().map(|node| node.name.as_str()).eq(["a"]));
+    for name in ["c", "d", "e", "f"] {
+        cluster.apply(Command::RegisterNode { spec: Node::example(name).spec });
+    }
+    cluster.silent.insert("a".parse().unwrap());
+    assert!(pool_after(&mut cluster, 700).status.members.iter().map(NodeName::as_str).eq(["a"]));
+}
+
+fn lose(cluster: &mut Cluster, names: &[&str]) {
+    cluster.silent.extend(names.iter().map(|name| name.parse::<NodeName>().unwrap()));
+}
+
+#[test]
+fn a_pool_that_loses_a_third_of_its_nodes_stops_none_until_the_others_are_long_back() {
+    let mut cluster = with_pool(5, &["a", "b", "c", "d", "e"]);
+    lose(&mut cluster, &["a", "b"]);
+    pool_after(&mut cluster, 20);
+    // Its replacement does not make the share smaller.
+    join(&mut cluster, "w-1");
+    let status = pool_after(&mut cluster, 2000).status.clone();
+    assert!(
+        status.shrinking.starts_with("stops no node, since 2 of its 5 nodes are lost"),
+        "{status:?}"
+    );
+    assert_eq!((status.members.len(), status.stopping.len()), (6, 0));
+    cluster.silent.remove(&"a".parse::<NodeName>().unwrap());
+    join(&mut cluster, "a");
+    let has_b = |cluster: &mut Cluster, seconds| {
+        pool_after(cluster, seconds).status.members.iter().any(|name| name.as_str() == "b")
+    };
+    assert_eq!([has_b(&mut cluster, 500), has_b(&mut cluster, 200)], [true, false]);
+}
+
+#[test]
+fn a_pool_stops_its_one_lost_node_unless_the_cluster_has_lost_a_third() {
+    for (lost, members) in [(&["a"][..], 1), (&["a", "other"][..], 2)] {
+        let mut cluster = with_pool(2, &["a", "b"]);
+        cluster.apply(Command::RegisterNode { spec: Node::example("other").spec });
+        lose(&mut cluster, lost);
+        assert_eq!(pool_after(&mut cluster, 700).status.members.len(), members);
+    }
 }

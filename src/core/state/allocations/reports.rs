@@ -115,6 +115,9 @@ impl ApplyContext<'_> {
         spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
         spec.iter().for_each(|spec| self.record_mounts(&before, &alloc, spec));
         self.record_exits(&before, &alloc);
+        if let Some(error) = alloc.node_fault().filter(|_| before.node_fault().is_none()) {
+            self.record_start_fault(node, error);
+        }
         let has_outcome = status.ended() || alloc.grant.attempt.is_some();
         self.state.put_alloc(alloc);
         self.emit_alloc(id, change, &message);

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::queue::{DeliveryResult, DeliveryStatus, ReceiverQueue};
 use super::table::{NODE_LOST, node_of};
-use crate::format::THIRD;
+use crate::format::{FOURTH, THIRD};
 use crate::limits::{PROJECT_RECEIVERS_MAX, PROJECT_SILENCES_MAX, RECEIVERS_MAX, SILENCES_MAX};
-use crate::model::alert::Alert;
+use crate::model::alert::{Alert, AlertId};
 use crate::model::certificate::RawBytes;
 use crate::model::name::{NodeName, ProjectName};
-use crate::model::notification::{Receiver, ReceiverId, Silence};
+use crate::model::notification::{Receiver, ReceiverId, ReceiverKind, Silence};
 use crate::model::time::Millis;
 use crate::model::work;
 use crate::table::Change;
@@ -30,6 +30,8 @@ pub enum NotificationChange {
     /// Adds a silence of a duration, or replaces the one of the same scope. Sets its ID and end.
     PutSilence(Arc<Silence>, Millis),
     EndSilence(u64),
+    /// Like `Record`, of a mail that has reached only some recipients; the text names the others.
+    RecordPartial(ReceiverId, u64, Vec<(AlertId, u64, bool)>, String),
 }
 
 impl From<NotificationChange> for Command {
@@ -44,13 +46,24 @@ impl Change for NotificationChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        let is_new = match self {
+            Self::PutReceiver(one) => {
+                one.kind == ReceiverKind::PagerDuty || !one.filters.is_empty()
+            }
+            Self::PutSilence(one, _) => {
+                one.alert.is_empty() || !one.filters.is_empty() || one.starts_at.is_some()
+            }
+            other => matches!(other, Self::RecordPartial(..)),
+        };
+        if is_new { FOURTH } else { THIRD }
     }
 
     fn base_work(&self, state: &State) -> u64 {
         work::of(self)
             + match self {
-                Self::Record(_, _, Ok(alerts)) => alerts.len() as u64 * 2 * cost::ROW,
+                Self::Record(_, _, Ok(alerts)) | Self::RecordPartial(_, _, alerts, _) => {
+                    alerts.len() as u64 * 2 * cost::ROW
+                }
                 _ => state.notifications.silences.len() as u64 * cost::LOOKUP,
             }
     }
@@ -68,12 +81,10 @@ impl Change for NotificationChange {
                     Arc::make_mut(&mut queue.receiver).sealed = to.clone();
                 }
             }
-            Self::Record(id, version, result) => {
-                if let Some(queue) =
-                    table.queue_mut(id).filter(|one| one.status.version == *version)
-                {
-                    queue.record(result, now);
-                }
+            Self::Record(id, version, result) => table.record(id, *version, result, now),
+            Self::RecordPartial(id, version, alerts, error) => {
+                table.record(id, *version, &Ok(alerts.clone()), now);
+                table.record(id, *version, &Err(error.clone()), now);
             }
             Self::PutSilence(silence, duration) => context.put_silence(silence, *duration)?,
             Self::EndSilence(id) => {
@@ -105,11 +116,11 @@ impl ApplyContext<'_> {
         if let Some(node) = lost_node(alert) {
             self.state.notifications.lost_nodes.insert(node);
         }
-        self.change_queues(alert, &|queue| {
-            if queue.receiver.matches(alert) {
+        for receiver in self.receivers_for(alert).iter().filter(|one| one.matches(alert)) {
+            if let Some(queue) = self.state.notifications.queue_mut(&receiver.id) {
                 queue.fire(alert, now);
             }
-        });
+        }
     }
 
     pub(crate) fn on_alert_resolved(&mut self, alert: &Arc<Alert>) {
@@ -117,27 +128,30 @@ impl ApplyContext<'_> {
         if let Some(node) = lost_node(alert) {
             self.work.add(self.state.notifications.record_return(node, now));
         }
-        self.work.add_each(self.state.notifications.silences.len(), cost::SCAN);
-        let suppression = self.state.suppression(alert, now);
-        self.change_queues(alert, &|queue| {
-            let is_suppressed = queue.receiver.is_suppressed(alert, suppression.as_ref());
-            queue.resolve(&alert.id, is_suppressed, now);
-        });
+        let scan = self.state.notifications.silences.len() as u64 * cost::SCAN;
+        self.work.add(scan);
+        for receiver in self.receivers_for(alert) {
+            let queue = self.state.notifications.queue(&receiver.id);
+            let Some(queue) = queue.filter(|one| one.alerts.contains_key(&alert.id)) else {
+                continue;
+            };
+            self.work.add(if self.state.format() >= FOURTH { scan } else { 0 });
+            let is_dropped = self.state.drops_resolution(queue, alert, now);
+            if let Some(queue) = self.state.notifications.queue_mut(&receiver.id) {
+                queue.resolve(&alert.id, is_dropped, now);
+            }
+        }
     }
 
-    /// Changes the queues of the cluster and of the alert's project.
-    fn change_queues(&mut self, alert: &Alert, change: &dyn Fn(&mut ReceiverQueue)) {
-        let table = &mut self.state.notifications;
+    /// The receivers of the cluster and of the alert's project.
+    fn receivers_for(&self, alert: &Alert) -> Vec<Arc<Receiver>> {
+        let table = &self.state.notifications;
         let mut receivers = table.receivers_of(None);
         if let Some(project) = &alert.id.project {
             receivers.extend(table.receivers_of(Some(project)));
         }
-        self.work.add_each(receivers.len(), cost::ROW);
-        for receiver in receivers {
-            if let Some(queue) = table.queue_mut(&receiver.id) {
-                change(queue);
-            }
-        }
+        self.work.add_each(receivers.iter().map(|one| 1 + one.filters.len()).sum(), cost::ROW);
+        receivers
     }
 
     /// Updates all queues after a restore has replaced alerts or receivers.
@@ -157,12 +171,8 @@ impl ApplyContext<'_> {
             if !queue.receiver.matches(&entry.alert) {
                 queue.take(id);
             } else if alerts.get(id).is_none_or(|alert| alert.firing_since.is_none()) {
-                let suppression = self.state.suppression(&entry.alert, now);
-                queue.resolve(
-                    id,
-                    queue.receiver.is_suppressed(&entry.alert, suppression.as_ref()),
-                    now,
-                );
+                let is_dropped = self.state.drops_resolution(&queue, &entry.alert, now);
+                queue.resolve(id, is_dropped, now);
             }
         }
         for alert in alerts.firing() {
@@ -224,7 +234,8 @@ impl ApplyContext<'_> {
         let id = replaced.unwrap_or(table.last_silence + 1);
         table.last_silence = table.last_silence.max(id);
         table.silences = Arc::new(kept);
-        table.add_silence(Arc::new(Silence { id, until: now + duration, ..silence.clone() }));
+        let until = silence.starts_at.unwrap_or(now) + duration;
+        table.add_silence(Arc::new(Silence { id, until, ..silence.clone() }));
         Ok(())
     }
 }

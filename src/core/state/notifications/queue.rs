@@ -1,7 +1,7 @@
 //! The alerts of one receiver, and their grouping into notifications. An alert has one entry however
 //! often it fires, so a flapping one can't fill the queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -65,6 +65,8 @@ pub struct Notification {
     pub omitted: usize,
     /// Whether any alert of the group fires.
     pub is_firing: bool,
+    /// Whether one fires that was delivered, and is suppressed now.
+    pub has_suppressed: bool,
 }
 
 /// The delivered alerts, each with its serial number and whether it was resolved; or the error.
@@ -81,7 +83,7 @@ impl Notification {
             ..Alert::default()
         });
         let alerts = vec![NotifiedAlert { alert, serial: 0, resolved_at: None }];
-        Self { group, alerts, omitted: 0, is_firing: true }
+        Self { group, alerts, omitted: 0, is_firing: true, has_suppressed: false }
     }
 
     /// What to record once it is delivered.
@@ -114,6 +116,11 @@ impl ReceiverQueue {
     /// The number of alerts whose firing or resolution is not delivered, suppressed ones included.
     pub fn undelivered(&self) -> usize {
         self.alerts.values().filter(|one| one.queued_at.or(one.resolved_at).is_some()).count()
+    }
+
+    /// Whether the receiver has been told that an alert fires.
+    pub fn has_delivered(&self, id: &AlertId) -> bool {
+        self.alerts.get(id).is_some_and(|entry| entry.sent_at.is_some())
     }
 
     pub(super) fn insert(&mut self, entry: QueuedAlert) {
@@ -208,10 +215,13 @@ impl ReceiverQueue {
             };
         }
         let mut groups: BTreeMap<Vec<&str>, Vec<&QueuedAlert>> = BTreeMap::new();
+        let mut suppressed = BTreeSet::<Vec<&str>>::new();
         for entry in self.alerts.values() {
+            let key = receiver.group_by.iter().map(|name| label_value(&entry.alert, name));
             if entry.resolved_at.is_some() || !is_suppressed(&entry.alert) {
-                let key = receiver.group_by.iter().map(|name| label_value(&entry.alert, name));
                 groups.entry(key.collect()).or_default().push(entry);
+            } else if entry.sent_at.is_some() {
+                suppressed.insert(key.collect());
             }
         }
         let groups: Vec<_> = groups.into_iter().collect();
@@ -236,6 +246,7 @@ impl ReceiverQueue {
             alerts: alerts.collect(),
             omitted: group.len().saturating_sub(NOTIFICATION_ALERTS_MAX),
             is_firing: group.iter().any(|entry| entry.resolution().is_none()),
+            has_suppressed: suppressed.contains(values),
         })
     }
 

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::queue::{DeliveryStatus, QueuedAlert, ReceiverQueue};
+use super::queue::{DeliveryResult, DeliveryStatus, QueuedAlert, ReceiverQueue};
+use crate::format::FOURTH;
 use crate::limits::INHIBITION_GRACE_MS;
 use crate::model::access::KeyId;
-use crate::model::alert::Alert;
+use crate::model::alert::{
+    ALERT_NAME, Alert, AlertId, LabelSet, SEVERITY, builtin_id, fingerprint,
+};
 use crate::model::name::{NodeName, ProjectName, ReceiverName};
 use crate::model::node::NodeState;
 use crate::model::notification::{Receiver, ReceiverId, Silence, Suppression};
@@ -20,6 +23,10 @@ use crate::{State, cost};
 
 /// The alert that inhibits the others of its node.
 pub(super) const NODE_LOST: &str = "NodeLost";
+/// A service that is down is never inhibited.
+const JOB_DOWN: &str = "JobDown";
+/// The time that `NodeLost` may take to fire for a lost node.
+const NODE_LOST_DELAY: Millis = Millis::from_secs(15);
 
 #[derive(Debug, Clone, Default)]
 pub struct NotificationTable {
@@ -73,6 +80,18 @@ impl NotificationTable {
 
     pub(super) fn queue_mut(&mut self, id: &ReceiverId) -> Option<&mut ReceiverQueue> {
         self.queues.get_mut(id).map(Arc::make_mut)
+    }
+
+    pub(super) fn record(
+        &mut self,
+        id: &ReceiverId,
+        version: u64,
+        result: &DeliveryResult,
+        now: Timestamp,
+    ) {
+        if let Some(queue) = self.queue_mut(id).filter(|one| one.status.version == version) {
+            queue.record(result, now);
+        }
     }
 
     pub(super) fn add_silence(&mut self, silence: Arc<Silence>) {
@@ -159,7 +178,8 @@ impl Table for NotificationTable {
         });
         change_each(&mut self.returned_nodes, |at| *at = at.shifted(by));
         for silence in Arc::make_mut(&mut self.silences) {
-            shift_all([&mut Arc::make_mut(silence).until], by);
+            let silence = Arc::make_mut(silence);
+            shift_all(silence.starts_at.iter_mut().chain([&mut silence.until]), by);
         }
     }
 
@@ -227,22 +247,71 @@ impl State {
         &self.notifications
     }
 
-    /// Why no notifications are sent for an alert; none if they are.
+    /// Why an alert may not be sent; whether an inhibition applies depends on the receiver.
     pub fn suppression(&self, alert: &Alert, now: Timestamp) -> Option<Suppression> {
-        let (silences, name) = (self.notifications.silences(), alert.name());
-        let first = silences.partition_point(|one| one.alert.as_str() < name);
-        let named = silences[first..].iter().take_while(|one| one.alert == name);
-        let active = named.filter(|one| now < one.until && one.matches(alert));
-        if let Some(silence) = active.max_by_key(|one| one.until) {
-            return Some(Suppression::Silenced { id: silence.id, until: silence.until });
+        let is_about_loss = alert.name() == JOB_DOWN || alert.label("state") == "lost";
+        match self.silence_of(alert, now) {
+            Some(one) => Some(Suppression::Silenced { id: one.id, until: one.until }),
+            None if is_about_loss => None,
+            None => {
+                let node = self.inhibiting_node(alert, now, NODE_LOST_DELAY)?;
+                Some(Suppression::Inhibited { node })
+            }
         }
-        let node = node_of(alert).filter(|_| name != NODE_LOST)?;
+    }
+
+    /// Whether an alert is held back from a receiver. A lost node inhibits it only if the receiver
+    /// has got `NodeLost`, or will.
+    pub fn is_suppressed(&self, queue: &ReceiverQueue, alert: &Alert, now: Timestamp) -> bool {
+        let node = match self.suppression(alert, now) {
+            Some(Suppression::Inhibited { node }) => node,
+            other => return other.is_some(),
+        };
+        let labels = [(ALERT_NAME, NODE_LOST), ("instance", node.as_str()), (SEVERITY, "page")];
+        let labels = LabelSet::from(labels.map(|(name, value)| (name.into(), value.into())));
+        let id =
+            AlertId { project: None, fingerprint: fingerprint(builtin_id(NODE_LOST), &labels) };
+        let cause = Alert { id, labels, ..Alert::default() };
+        queue.has_delivered(&cause.id)
+            || (queue.receiver.matches(&cause) && self.silence_of(&cause, now).is_none())
+    }
+
+    /// Whether the resolution of an alert that a receiver has not got is dropped.
+    pub(super) fn drops_resolution(
+        &self,
+        queue: &ReceiverQueue,
+        alert: &Alert,
+        now: Timestamp,
+    ) -> bool {
+        if self.format() >= FOURTH {
+            return self.is_suppressed(queue, alert, now);
+        }
+        let is_exempt = queue.receiver.id.project.is_some() && alert.name() == JOB_DOWN;
+        self.silence_of(alert, now).is_some()
+            || (!is_exempt && self.inhibiting_node(alert, now, Millis(u64::MAX)).is_some())
+    }
+
+    /// Of several, the one that ends last.
+    fn silence_of(&self, alert: &Alert, now: Timestamp) -> Option<&Arc<Silence>> {
+        let silences = self.notifications.silences();
+        let named = ["", alert.name()].into_iter().flat_map(|name| {
+            let first = silences.partition_point(|one| one.alert.as_str() < name);
+            silences[first..].iter().take_while(move |one| one.alert == name)
+        });
+        named.filter(|one| one.is_active(now) && one.matches(alert)).max_by_key(|one| one.until)
+    }
+
+    /// The node of an alert, if `NodeLost` fires for it, has just ended, or follows within `delay`.
+    fn inhibiting_node(&self, alert: &Alert, now: Timestamp, delay: Millis) -> Option<NodeName> {
+        let node = node_of(alert).filter(|_| alert.name() != NODE_LOST)?;
         let is_lost = self.notifications.lost_nodes.contains(&node)
-            || self.node(&node).is_some_and(|known| known.state == NodeState::Lost);
+            || self.node(&node).is_some_and(|known| {
+                known.state == NodeState::Lost && now.since(known.state_since) < delay
+            });
         // Rules notice the return only with their next evaluation.
         let returned_at = self.notifications.returned_nodes.get(&node);
         let was_lost =
             returned_at.is_some_and(|at| alert.active_since < *at && is_in_grace(*at, now));
-        (is_lost || was_lost).then_some(Suppression::Inhibited { node })
+        (is_lost || was_lost).then_some(node)
     }
 }
