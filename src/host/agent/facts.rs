@@ -210,6 +210,7 @@ pub(super) struct HostUsage {
     container: Option<ContainerGroup>,
     /// The container's CPU time at the last call.
     container_time: Option<(Instant, Duration)>,
+    fault: Option<String>,
 }
 
 impl HostUsage {
@@ -219,6 +220,7 @@ impl HostUsage {
             ticks: ticks(),
             container: ContainerGroup::of(config),
             container_time: None,
+            fault: None,
         }
     }
 
@@ -240,7 +242,12 @@ impl HostUsage {
         let (disk_total, disk_free) = disk(&self.data_dir).unwrap_or_default();
         let host_cpu = if all > 0.0 { busy / all * cores() as f64 } else { 0.0 };
         let container_memory = self.container.as_ref().and_then(ContainerGroup::memory_used);
+        if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
+            self.fault =
+                crate::host_faults::disk_fault(&self.data_dir, &disk, self.fault.is_some());
+        }
         NodeStats {
+            fault: self.fault.clone().unwrap_or_default(),
             memory_used: container_memory.unwrap_or(total.saturating_sub(available)),
             disk_used: disk_total.saturating_sub(disk_free),
             cpu_used: self.container_cpu().unwrap_or(host_cpu),

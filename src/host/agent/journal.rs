@@ -129,7 +129,9 @@ fn format_alloc_end(report: &AllocReport) -> String {
 fn format_task_end(task: &TaskState) -> String {
     let error = task.error.as_str();
     match task.exit_code {
-        _ if task.has_error(ReportKind::NotStarted) => error.to_owned(),
+        _ if task.has_error(ReportKind::NotStarted) || task.has_error(ReportKind::NodeFault) => {
+            error.to_owned()
+        }
         Some(code) if !legacy::has_exit_status(error) => {
             format!("ended: {error} (exit code {code})")
         }

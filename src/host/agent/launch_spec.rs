@@ -446,7 +446,8 @@ mod tests {
         let ports = [("http".parse().unwrap(), 31_000)].into();
         let grant = Grant { ports, mesos_task: Some("t.1".to_owned()).into(), ..Grant::default() };
         let (id, spec, owners) = (AllocId(7), spec.into(), Vec::new());
-        let assignment = Assignment { id, version: 1, index: 0, grant, spec, owners };
+        let assignment =
+            Assignment { id, version: 1, index: 0, grant, spec, owners, is_canary: false };
         let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
         let (task, bind) = ("web".parse().unwrap(), Ipv4Addr::LOCALHOST.into());
         let mut order = LaunchSpec::new(&assignment, &task, &owner, "10.0.0.1", bind).unwrap();
@@ -466,6 +467,7 @@ mod tests {
             let ports = ports.map(|(name, port)| (name.parse().unwrap(), port)).into();
             let address = spec.cluster_task().map(|_| Ipv4Addr::new(10, 192, 0, 2));
             let assignment = Assignment {
+                is_canary: false,
                 id: AllocId(7),
                 version: 1,
                 index: 0,

@@ -28,6 +28,7 @@ mod engine_access;
 mod error;
 mod event;
 mod facts;
+mod host_faults;
 mod host_ports;
 mod images;
 mod journal;

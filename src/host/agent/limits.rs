@@ -102,3 +102,5 @@ pub const LOG_MATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of the members and peers of all cluster networks of one node.
 pub const TOPOLOGY_BYTES_MAX: usize = 64 << 20;
+/// Free bytes of an agent's disk below which its node gets no new work, unless that is 5 % of it.
+pub const DISK_FREE_BYTES_MIN: u64 = 1 << 30;

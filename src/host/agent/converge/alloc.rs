@@ -285,6 +285,7 @@ impl Alloc {
         if let Some(failing) = &self.failing {
             let ended = self.tasks.values().filter(|task| task.state.phase == TaskPhase::Ended);
             let kind = match ended.filter_map(|task| task.state.error_kind).next() {
+                Some(ReportKind::NodeFault) if self.misplaced => Some(ReportKind::NodeFault),
                 _ if self.misplaced => Some(ReportKind::PortInUse),
                 Some(_) if spec.restart.attempts > 0 => Some(ReportKind::RestartsExhausted),
                 kind => kind,

@@ -8,6 +8,7 @@ use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{RuntimeError, TaskCondition, TaskExit};
 use crate::model::allocation::{Health, ReportKind, TaskPhase};
 use crate::model::incident::ExitRecord;
+use crate::model::job::JobKind;
 use crate::model::job::RestartPolicy;
 use crate::model::resources::ByteSize;
 use crate::model::time::{Millis, Timestamp};
@@ -364,11 +365,23 @@ impl AllocReconciler {
 
     fn on_start_failure(&mut self, now: Timestamp, key: &TaskKey, error: &RuntimeError) {
         let reason = format!("could not be started: {error}");
+        let is_hosts = crate::host_faults::is_host_error(&reason);
+        let kind = if is_hosts { ReportKind::NodeFault } else { ReportKind::NotStarted };
+        if let Some(alloc) = self.allocs.get_mut(&key.alloc)
+            && is_hosts
+            && alloc.should_run()
+            && matches!(alloc.assignment.spec.kind, JobKind::Service { .. } | JobKind::System)
+        {
+            // Like a port in use: the leader places it again, and no failure is counted.
+            (alloc.failing, alloc.misplaced) = (Some(reason.clone()), true);
+            self.update_task(key, |task, _| task.state.set_error(kind, reason));
+            return;
+        }
         let record = ExitRecord { at: now, failed: true, reason: reason.clone() };
         self.update_task(key, |task, _| {
             task.state.exits.get_or_insert_default().record(record, false)
         });
-        self.on_failure(now, key, ReportKind::NotStarted, reason);
+        self.on_failure(now, key, kind, reason);
     }
 
     /// Counts a failure: restarts the task, or fails its allocation.

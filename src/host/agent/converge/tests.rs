@@ -46,6 +46,7 @@ fn assignment(id: u64, generation: u64, kind: JobKind, tasks: &[&str]) -> Assign
         grant: Grant { generation, ..Grant::default() },
         spec: Arc::new(spec),
         owners: Vec::new(),
+        is_canary: false,
     }
 }
 
@@ -441,6 +442,22 @@ fn what_something_else_holds_the_port_of_makes_way_and_has_not_failed() {
     bench.world.refuses = None;
     bench.pass(60_000);
     assert!(bench.world.tasks.is_empty(), "another one takes its place");
+}
+
+#[test]
+fn a_fault_of_the_host_is_no_failure_of_a_service() {
+    let mut bench = synced();
+    bench.world.refuses = Some(RuntimeError::Failed("write: no space left on device".into()));
+    bench.order(vec![service(1, 1)], Vec::new());
+    bench.settle();
+    let report = bench.report(1);
+    assert_eq!(
+        (report.status, report.kind),
+        (AllocStatus::Stopped, Some(crate::model::allocation::ReportKind::NodeFault))
+    );
+    assert!(
+        report.tasks.values().all(|task| task.exits.is_none() && task.error_kind == report.kind)
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ use super::scrape::{gather_metadata, scrape};
 use super::send::MeasurementQueue;
 use super::series::names::{FAILED, RESTARTS};
 use super::series::{GRID_MS, SampleBatch, SampleGroup};
-use super::target::MeasureTarget;
+use super::target::{MeasureTarget, mark_seconds};
 use super::task_history::TaskHistory;
 use crate::agent::cgroup::ROOT;
 use crate::agent::converge;
@@ -69,6 +69,7 @@ impl MeasurementLoop {
                 return;
             }
             let Ok(mut targets) = targets.await else { return };
+            mark_seconds(&mut targets);
             let (services, own) = (self.services.clone(), self.own);
             let mut own_reader = reader.take().unwrap_or_default();
             let kills =

@@ -77,7 +77,10 @@ pub(super) fn gather_metadata(groups: &mut Vec<SampleGroup>) {
 /// Labels that orch sets keep their meaning, as with Prometheus.
 fn rename_conflicting_labels(mut sample: Sample, known: &[String]) -> Sample {
     for (label, _) in &mut sample.labels {
-        if label == "instance" || label == "__name__" || known.contains(label) {
+        if label == "instance"
+            || ["__name__", "__job__"].contains(&label.as_str())
+            || known.contains(label)
+        {
             *label = format!("exported_{label}");
         }
     }

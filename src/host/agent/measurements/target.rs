@@ -4,9 +4,10 @@ use crate::agent::launch_spec::TaskKey;
 use crate::model::job::{MetricsSource, TaskRuntime};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::series::names::{JOB, NAME, PROJECT, REPLICA, TASK};
+use super::series::names::{ALLOCATION_ID, CANARY};
 use super::series::{SampleGroup, job_label};
 
 /// A task as it is measured.
@@ -15,6 +16,10 @@ pub(crate) struct MeasureTarget {
     pub(crate) key: TaskKey,
     pub(crate) job: JobId,
     pub(crate) index: u32,
+    pub(crate) is_canary: bool,
+    pub(crate) is_step: bool,
+    /// An older allocation of its replica runs on this node, and would have the same labels.
+    pub(crate) is_second: bool,
     pub(crate) runtime: TaskRuntime,
     /// The possible paths of its control group.
     pub(crate) groups: Vec<String>,
@@ -43,25 +48,30 @@ impl MeasureTarget {
 
     /// An empty group with the labels of its own metrics.
     pub(super) fn scrape_group(&self) -> SampleGroup {
-        let mut group = self.group();
-        let job = job_label::of_task(&self.replica(), self.key.task.as_str());
-        group.labels.push((job_label::LABEL.to_owned(), job));
-        group
+        let chosen = self.metrics.as_ref().and_then(|(source, _)| source.job.as_deref());
+        job_label::own_metrics(self.group(), chosen)
     }
 
     /// An empty group with the labels of all its metrics.
     pub(super) fn group(&self) -> SampleGroup {
         let image = match &self.runtime {
-            TaskRuntime::Docker { image, .. } => image.clone(),
-            TaskRuntime::Process => String::new(),
+            TaskRuntime::Docker { image, .. } => image,
+            TaskRuntime::Process => "",
         };
-        SampleGroup::new([
-            (NAME, self.replica()),
-            ("image", image),
-            (PROJECT, self.job.project.to_string()),
-            (JOB, self.job.name.to_string()),
-            (REPLICA, self.index.to_string()),
-            (TASK, self.key.task.to_string()),
-        ])
+        let names = [self.job.project.as_str(), self.job.name.as_str(), self.key.task.as_str()];
+        let mut group = job_label::task_group(names, self.index, image);
+        let canary = self.is_canary.then(|| (CANARY.to_owned(), "true".to_owned()));
+        let second = self.is_second.then(|| (ALLOCATION_ID.to_owned(), self.key.alloc.to_string()));
+        group.labels.extend(canary.into_iter().chain(second));
+        group
+    }
+}
+
+/// Marks the running tasks that would have the series of an earlier one.
+pub(super) fn mark_seconds(targets: &mut [MeasureTarget]) {
+    let mut seen = BTreeSet::new();
+    // The cells of a step share their labels, and are too short-lived for series of their own.
+    for target in targets.iter_mut().filter(|one| one.is_running && !one.is_step) {
+        target.is_second = !seen.insert(target.group().labels);
     }
 }

@@ -15,6 +15,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::Sleep;
 
 use super::backend::ReplicaGuard;
+use super::checks::{CountedSuccess, is_grpc_error};
 use super::forward::Forwarding;
 use super::private_conns::PrivateConns;
 use super::replica::Http1Conn;
@@ -169,6 +170,8 @@ impl Drop for StreamGuard {
 pub(super) struct ResponseGuard {
     replica_guard: ReplicaGuard,
     source: UpstreamConn,
+    /// While a deployment's check runs.
+    counted: Option<CountedSuccess>,
 }
 
 impl ResponseGuard {
@@ -177,6 +180,17 @@ impl ResponseGuard {
         let kind = root_source(error).downcast_ref().map(std::io::Error::kind);
         matches!(self.source, UpstreamConn::UntilClose { .. })
             && kind == Some(std::io::ErrorKind::UnexpectedEof)
+    }
+
+    fn check(&mut self, frame: &Result<Frame<Bytes>, hyper::Error>) {
+        let has_failed = self.counted.is_some()
+            && match frame {
+                Ok(frame) => frame.trailers_ref().is_some_and(is_grpc_error),
+                Err(error) => !self.is_ended_by(error) && !error.is_user(),
+            };
+        if let Some(counted) = self.counted.take_if(|_| has_failed) {
+            counted.revoke();
+        }
     }
 
     /// The response is complete: its connection can be reused.
@@ -210,12 +224,19 @@ impl ResponseBody {
         replica_guard: ReplicaGuard,
         source: UpstreamConn,
     ) -> Self {
-        let held = ResponseGuard { replica_guard, source };
+        let held = ResponseGuard { replica_guard, source, counted: None };
         if body.is_end_stream() {
             held.end();
             return Self::Proxied(body, None);
         }
         Self::Proxied(body, Some(Box::new(held)))
+    }
+
+    /// Makes it an error of a deployment's check if the replica breaks it off.
+    pub(super) fn revoke_on_error(&mut self, counted: CountedSuccess) {
+        if let Self::Proxied(_, Some(held)) = self {
+            held.counted = Some(counted);
+        }
     }
 }
 
@@ -233,6 +254,9 @@ impl Body for ResponseBody {
             Self::Proxied(body, held) => {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
                 let is_over = frame.is_none() || body.is_end_stream();
+                if let Some((held, frame)) = held.as_mut().zip(frame.as_ref()) {
+                    held.check(frame);
+                }
                 if let Some(Err(error)) = &frame {
                     // The connection is of no use any more.
                     if held.take().is_some_and(|held| held.is_ended_by(error)) {

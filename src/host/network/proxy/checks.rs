@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
-use http::Response;
+use http::{HeaderMap, Response};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -121,26 +121,43 @@ pub(super) struct AttemptGuard(Option<(SharedCounts, Instant)>);
 
 impl AttemptGuard {
     /// Counts a success.
-    pub(super) fn succeed(mut self) {
-        if let Some((counts, began)) = self.0.take() {
-            lock(&counts).record(u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX));
-        }
+    pub(super) fn succeed(mut self) -> Option<CountedSuccess> {
+        let (counts, began) = self.0.take()?;
+        let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
+        lock(&counts).record(micros);
+        Some(CountedSuccess { counts, micros })
     }
 
-    /// Counts a response by its status.
-    pub(super) fn finish<B>(self, response: &Response<B>) {
-        let is_grpc_error = || {
-            let status = response.headers().get("grpc-status").and_then(|one| one.to_str().ok());
-            status.is_some_and(|status| GRPC_SERVER_ERRORS.contains(&status))
-        };
-        if self.0.is_some() && !response.status().is_server_error() && !is_grpc_error() {
-            self.succeed();
-        }
+    /// Counts a response by its status. Its body may still fail.
+    pub(super) fn finish<B>(self, response: &Response<B>) -> Option<CountedSuccess> {
+        self.0.as_ref()?;
+        let is_error = response.status().is_server_error() || is_grpc_error(response.headers());
+        if is_error { None } else { self.succeed() }
     }
 
     /// Counts nothing: the attempt says nothing about the replica.
     pub(super) fn discard(mut self) {
         self.0.take();
+    }
+}
+
+/// Whether headers or trailers have a status of gRPC that is the server's fault.
+pub(super) fn is_grpc_error(headers: &HeaderMap) -> bool {
+    let status = headers.get("grpc-status").and_then(|one| one.to_str().ok());
+    status.is_some_and(|status| GRPC_SERVER_ERRORS.contains(&status))
+}
+
+/// A response that counts from its beginning, so that long streams count too.
+#[derive(Debug)]
+pub(super) struct CountedSuccess {
+    counts: SharedCounts,
+    micros: u32,
+}
+
+impl CountedSuccess {
+    /// Counts an error in its place.
+    pub(super) fn revoke(self) {
+        lock(&self.counts).revoke(self.micros);
     }
 }
 

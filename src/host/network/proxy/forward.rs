@@ -174,7 +174,9 @@ impl Forwarding<'_> {
             }
             let AttemptError { why, fault, unsent } = match answer {
                 Ok(mut response) => {
-                    checked.finish(&response);
+                    if let Some(counted) = checked.finish(&response) {
+                        response.body_mut().revoke_on_error(counted);
+                    }
                     replica.record_success();
                     replica.statuses.add(response.status().as_u16());
                     backend.counts.record_latency(started.elapsed());
