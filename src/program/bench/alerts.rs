@@ -74,7 +74,11 @@ async fn measure(rules: u32, dir: &Path) -> Result<Vec<FigureRow>, ServerError> 
     sleep(PHASE / 2).await;
 
     let idle = cpu_percent().await;
-    handle.supervisor().spawn(AlertController { consensus: consensus.clone(), metrics });
+    handle.supervisor().spawn(AlertController {
+        consensus: consensus.clone(),
+        metrics,
+        annotations: Default::default(),
+    });
     let builtin = cpu_percent().await;
     let file = read_rule_file(&rule_file(rules), Format::Yaml, (None, "bench".to_owned()));
     let file = file.map_err(|problems| setup(format!("{problems:?}")))?;

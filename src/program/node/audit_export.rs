@@ -40,6 +40,11 @@ trait AuditReceiver: Send + Sync + 'static {
     const NAME: &'static str;
     const CONTROLLER: &'static str;
 
+    /// When it has asked to get the next rows.
+    fn not_before(&self) -> Option<tokio::time::Instant> {
+        None
+    }
+
     fn send(&self, rows: &[String]) -> impl Future<Output = io::Result<()>> + Send;
 }
 
@@ -62,8 +67,7 @@ impl AuditExports<'_> {
         }
         if let Some(url) = self.config.webhook.clone() {
             let (tls, certificate) = self.tls()?;
-            let receiver =
-                WebhookReceiver::new(&self.env.egress, url, tls, self.config.token.clone());
+            let receiver = WebhookReceiver::new(self.env, url, tls, self.config.token.clone());
             supervisor.spawn(self.exporter(receiver, certificate));
         }
         Ok(())
@@ -163,6 +167,9 @@ impl<R: AuditReceiver> AuditExporter<R> {
             }
         }
         if !rows.is_empty() {
+            if let Some(at) = self.receiver.not_before() {
+                tokio::time::sleep_until(at).await;
+            }
             let sent = tokio::time::timeout(SEND_TIMEOUT, self.receiver.send(&rows)).await;
             self.certificate.finish_attempt(sent.unwrap_or_else(|late| Err(late.into())))?;
             self.next =

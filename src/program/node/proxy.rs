@@ -31,6 +31,7 @@ use crate::series::{SampleBatch, SampleGroup};
 const FILE: &str = "services";
 /// The least time between reports that ask for a first replica.
 const EARLY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
+const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The proxy as a member of its cluster.
 pub(super) fn member(config: &Config) -> MemberId {
@@ -43,6 +44,7 @@ pub(super) struct RunningProxy {
     pub(super) services: Services,
     end: DropGuard,
     following: tokio::task::JoinHandle<()>,
+    reporter: Arc<StatusReporter>,
     _renewing: Option<AbortOnDropHandle<()>>,
 }
 
@@ -101,26 +103,40 @@ impl RunningProxy {
         let (name, log) = (config.name.to_string(), proxy.access_log());
         let searches = cluster.clone().serve_access_log(name, log, config.access_log);
         tokio::spawn(end.clone().run_until_cancelled_owned(searches));
-        let reporter = StatusReporter {
+        let reporter = Arc::new(StatusReporter {
             started_at: env.clock.now(),
             config,
             cluster,
             proxy: proxy.clone(),
             total: AtomicU64::new(0),
-        };
+        });
+        let own = reporter.clone();
         let reporting = async move {
-            let measuring = reporter.measure(&env, known, servers);
-            tokio::join!(reporter.report(), measuring);
+            tokio::join!(own.report(), own.measure(&env, known, servers));
         };
         tokio::spawn(end.clone().run_until_cancelled_owned(reporting));
-        Ok(Self { proxy, services, end: end.drop_guard(), following, _renewing: renewing })
+        Ok(Self {
+            proxy,
+            services,
+            end: end.drop_guard(),
+            following,
+            reporter,
+            _renewing: renewing,
+        })
     }
 
-    /// Waits a while for forwarded traffic to finish, and saves the services for the next start.
+    /// Waits a while for forwarded traffic to finish, signs off, and saves the services.
     pub(super) async fn stop(self) {
         self.proxy.stop().await;
         drop(self.end);
-        let _ = self.following.await;
+        let last = ProxyStatus {
+            has_left: true,
+            traffic: Vec::new(),
+            ..self.reporter.current_report(0.0)
+        };
+        let signing_off =
+            tokio::time::timeout(SIGN_OFF_TIMEOUT, self.reporter.cluster.report(&last, false));
+        let _ = tokio::join!(self.following, signing_off);
     }
 }
 
@@ -168,6 +184,8 @@ impl StatusReporter {
             requests: if since > 0.1 { new as f64 / since } else { 0.0 },
             ports: self.proxy.ports(),
             traffic: self.proxy.traffic(),
+            groups: self.config.groups.clone(),
+            has_left: false,
         }
     }
 

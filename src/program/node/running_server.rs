@@ -179,7 +179,8 @@ impl Server {
         supervisor.spawn(server::Webhooks(vault.clone()));
         supervisor.spawn(server::SourceReports(vault.clone()));
         supervisor.spawn(server::pools::PoolController(vault.clone()));
-        supervisor.spawn(server::notifications::Notifier(vault.clone()));
+        let annotations = server::alerts::LatestAnnotations::default();
+        supervisor.spawn(server::notifications::Notifier(vault.clone(), annotations.clone()));
         supervisor.spawn(server::notifications::NoLeaderAlarm {
             vault: vault.clone(),
             leadership: handle.leadership(),
@@ -218,6 +219,7 @@ impl Server {
         supervisor.spawn(server::alerts::AlertController {
             consensus: consensus.clone(),
             metrics: history.clone(),
+            annotations,
         });
         let (fatal, trust_ended) = watch::channel(None);
         if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
@@ -244,6 +246,10 @@ impl Server {
             vault.clone(),
             planners.clone(),
         );
+        supervisor.spawn(server::ProxyTracker {
+            consensus: consensus.clone(),
+            proxies: proxy_reports.clone(),
+        });
         supervisor.spawn(server::Autoscaler {
             consensus: consensus.clone(),
             agents: handle.clone(),

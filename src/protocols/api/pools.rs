@@ -19,11 +19,12 @@ use crate::model::pool::{Pool, PoolProvider, PoolSpec};
 use crate::model::privileges::Privilege;
 use crate::model::time::Millis;
 use crate::notifications::request::duration;
-use crate::server::notifications::check_destination;
+use crate::planner::pools::{failures, mass_loss};
+use crate::server::notifications::check_url;
 use crate::server::secrets::vault::VaultError;
+use crate::state::State as ClusterState;
 use crate::state::pools::PoolChange;
 use crate::view::Page;
-use crate::view::notification::ReceiverDestination;
 use crate::view::pool::{PoolRow, PutPool};
 use crate::view::query::{Read, WriteHeaders};
 
@@ -39,7 +40,7 @@ fn provider_job(spec: &PoolSpec) -> Option<String> {
     Some(id.to_string())
 }
 
-fn row(pool: &Pool) -> PoolRow {
+fn row(cluster: &ClusterState, pool: &Pool) -> PoolRow {
     let Pool { spec, status, .. } = pool;
     let state = if pool.paused {
         "paused"
@@ -50,15 +51,8 @@ fn row(pool: &Pool) -> PoolRow {
     } else {
         "steady"
     };
-    let warnings = [
-        pool.paused.then(|| "paused by a restore; put the pool again to resume".to_owned()),
-        pool.error.as_ref().map(|error| format!("the provider is failing: {error}")),
-        status
-            .not_joined
-            .as_ref()
-            .map(|node| format!("node {node} did not join with class {}", spec.class)),
-        status.not_stopped.as_ref().map(|node| format!("node {node} was not stopped")),
-    ];
+    let mut warnings = failures(pool);
+    warnings.extend(mass_loss(cluster, status));
     PoolRow {
         name: spec.name.to_string(),
         class: spec.class.clone(),
@@ -76,7 +70,7 @@ fn row(pool: &Pool) -> PoolRow {
         drain_timeout: spec.drain_timeout.to_string(),
         growth: status.growth.clone(),
         shrinking: status.shrinking.clone(),
-        warnings: warnings.into_iter().flatten().collect(),
+        warnings,
     }
 }
 
@@ -90,7 +84,7 @@ pub(super) async fn list_pools(
     Params(query): Params<Read>,
 ) -> Result<Indexed<Page<PoolRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
-    let items = view.state.pools().all().map(|pool| row(pool)).collect();
+    let items = view.state.pools().all().map(|pool| row(&view.state, pool)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 
@@ -107,7 +101,7 @@ pub(super) async fn read_pool(
 ) -> Result<Indexed<PoolRow>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let pool = view.state.pools().get(&name).ok_or_else(|| Problem::not_found("pool", &name))?;
-    Ok(Indexed(view.applied_index, row(pool)))
+    Ok(Indexed(view.applied_index, row(&view.state, pool)))
 }
 
 fn check(name: &PoolName, put: &PutPool) -> Result<(), Problem> {
@@ -137,13 +131,8 @@ async fn provider(
 ) -> Result<PoolProvider, Problem> {
     match (&put.webhook, &put.job) {
         (Some(url), None) => {
-            let to = ReceiverDestination {
-                kind: "webhook".to_owned(),
-                url: url.clone(),
-                ..Default::default()
-            };
-            let (_, local) = check_destination(&to)
-                .map_err(|why| Problem::invalid(format!("webhook: {why}")))?;
+            let local =
+                check_url(url).map_err(|why| Problem::invalid(format!("webhook: {why}")))?;
             if local {
                 caller.needs(Permission::new(Privilege::LocalWebhook.verb(), Kind::Job), None)?;
             }
@@ -201,7 +190,7 @@ pub(super) async fn put_pool(
     context.propose(&caller, None, PoolChange::Put(spec).into()).await?;
     let view = context.newest().await?;
     let pool = view.state.pools().get(&name).ok_or_else(|| Problem::not_found("pool", &name))?;
-    Ok(Indexed(view.applied_index, row(pool)))
+    Ok(Indexed(view.applied_index, row(&view.state, pool)))
 }
 
 /// Removes a pool, and cancels its drain. Its nodes keep running.

@@ -10,7 +10,9 @@ use axum::{Extension, Json};
 use self::certificate_rows::{exclusion_text, hidden_names, row, rows};
 use super::view::Page;
 use super::view::job::ExposedPort;
-use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow, RetriedOrders, RetryOrders};
+use super::view::proxy::{
+    CertificateRow, ProxyList, ProxyPort, ProxyRow, RetriedOrders, RetryOrders,
+};
 use super::view::query::{Read, WriteHeaders};
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBody};
@@ -20,12 +22,15 @@ use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::model::certificate::CertificateOrigin;
 use crate::model::expose::HostPattern;
 use crate::model::job::JobSpec;
+use crate::model::name::NodeName;
 use crate::model::proxy::ProxyStatus;
 use crate::state::Command;
 use crate::state::certificates::CertificateChange;
+use crate::state::proxies::ProxyChange;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_proxies, Read, Proxy, Cluster),
+    route!(remove_proxy, Write, Proxy, Cluster),
     route!(list_certificates, Read, Proxy, Cluster),
     route!(add_certificate, Write, Proxy, Cluster),
     route!(remove_certificate, Write, Proxy, Cluster),
@@ -35,15 +40,15 @@ pub(crate) const ROUTES: &[Route] = &[
 /// The names of the proxy ports that route by host name.
 const HOST_ROUTED_PORTS: [&str; 2] = ["http", "https"];
 
-/// The proxies that have reported within the last seconds, by name.
+/// The proxies that have reported within the last seconds, by name, and those that are lost.
 #[utoipa::path(
     get, path = "/v1/proxies", tag = "proxies",
-    responses((status = 200, body = Page<ProxyRow>)),
+    responses((status = 200, body = ProxyList)),
 )]
 pub(super) async fn list_proxies(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
-) -> Result<Json<Page<ProxyRow>>, ProblemResponse> {
+) -> Result<Json<ProxyList>, ProblemResponse> {
     context.check_joined()?;
     let row = |report: ProxyStatus| ProxyRow {
         name: report.name,
@@ -60,7 +65,29 @@ pub(super) async fn list_proxies(
             .collect(),
     };
     let items = context.proxies.all().into_iter().map(row).collect();
-    Ok(Json(Page { items, next_cursor: None }))
+    let state = context.consensus.views().borrow().state.clone();
+    let lost = state.proxies().lost().map(|proxy| proxy.name.to_string()).collect();
+    Ok(Json(ProxyList { items, lost }))
+}
+
+/// Removes a proxy that is gone, so that no decision waits for its reports.
+#[utoipa::path(
+    delete, path = "/v1/proxies/{name}", tag = "proxies",
+    params(("name" = String, Path, description = "The proxy's name"), WriteHeaders),
+    responses((status = 204)),
+)]
+pub(super) async fn remove_proxy(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<NodeName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, ProblemResponse> {
+    if context.proxies.all().iter().any(|proxy| proxy.name == name.as_str()) {
+        return Err(Problem::conflict(format!("proxy {name} still reports; stop it first")).into());
+    }
+    context.propose(&caller, key, ProxyChange::Remove(name).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Adds a problem to a job's exposed ports for each proxy port that could not be opened.

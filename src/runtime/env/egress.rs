@@ -29,8 +29,13 @@ pub trait Egress: Send + Sync + Debug {
         request: EgressRequest,
     ) -> BoxFuture<'a, Result<EgressResponse, EgressError>>;
 
-    /// Returns once the mail server has accepted it. The caller sets the timeout.
-    fn send_mail(&self, mail: Mail, loopback: Loopback) -> BoxFuture<'_, Result<(), EgressError>>;
+    /// Returns once the mail server has accepted it for a recipient, with the refusals of the
+    /// others. The caller sets the timeout.
+    fn send_mail(
+        &self,
+        mail: Mail,
+        loopback: Loopback,
+    ) -> BoxFuture<'_, Result<Vec<String>, EgressError>>;
 }
 
 pub type SharedEgress = Arc<dyn Egress>;

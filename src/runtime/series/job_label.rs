@@ -4,9 +4,11 @@
 //! query. So what earlier releases stored or still send continues as the same series, and servers
 //! of two releases never see one series under two names.
 
+use super::SampleGroup;
 use super::labels::Labels;
 use super::names::{
-    ALLOCATION, CONNECTIONS, INSTANCE, NAME, NODE_PREFIX, PORT, PROXY_PREFIX, RESTARTS, TASK,
+    ALLOCATION, CONNECTIONS, IMAGE, INSTANCE, JOB, NAME, NODE_PREFIX, PORT, PROJECT, PROXY_PREFIX,
+    REPLICA, RESTARTS, TASK,
 };
 use super::recorded::MARK;
 
@@ -16,8 +18,12 @@ pub const LABEL: &str = "job";
 pub const HOST: &str = "node";
 /// Its value for a server's own metrics.
 pub const SERVER: &str = "orch-server";
-const CONTAINERS: &str = "cadvisor";
-const PROXY: &str = "orch-proxy";
+/// Its value for what an agent measures of a task.
+pub const CONTAINERS: &str = "cadvisor";
+/// Its value for the counters of a proxy.
+pub const PROXY: &str = "orch-proxy";
+/// The stored label with the value of `metrics.job`. Queries never see it.
+const CHOSEN: &str = "__job__";
 const STATE: &str = "orch";
 
 /// Its value for a task's own metrics, for example `shop/web.0/nginx`.
@@ -25,9 +31,47 @@ pub fn of_task(replica: &str, task: &str) -> String {
     format!("{replica}/{task}")
 }
 
-/// Whether [`added`] may change this label.
-pub(crate) fn affects(label: &str) -> bool {
-    label == "cpu" || label.trim_start_matches("exported_") == LABEL
+/// An empty group with the labels of a task.
+pub fn task_group([project, job, task]: [&str; 3], index: u32, image: &str) -> SampleGroup {
+    SampleGroup::new([
+        (NAME, format!("{project}/{job}.{index}")),
+        (IMAGE, image.to_owned()),
+        (PROJECT, project.to_owned()),
+        (JOB, job.to_owned()),
+        (REPLICA, index.to_string()),
+        (TASK, task.to_owned()),
+    ])
+}
+
+/// Makes that the group of the task's own metrics. `chosen` is its `metrics.job`.
+pub fn own_metrics(mut group: SampleGroup, chosen: Option<&str>) -> SampleGroup {
+    let get = |label: &str| group.labels.iter().find(|one| one.0 == label).map_or("", |one| &one.1);
+    let job = of_task(get(NAME), get(TASK));
+    group.labels.push((LABEL.to_owned(), job));
+    group.labels.extend(chosen.map(|job| (CHOSEN.to_owned(), job.to_owned())));
+    group
+}
+
+/// The node or proxy in a value of `instance`.
+pub fn host_of(instance: &str) -> &str {
+    instance.split_once(':').map_or(instance, |(host, _)| host)
+}
+
+/// The number of the replica that a task's series belongs to.
+pub fn replica_of(labels: &Labels) -> Option<u32> {
+    let number = match labels.get(INSTANCE).split_once(':') {
+        _ if labels.get(TASK).is_empty() => return None,
+        Some((_, replica)) => replica.rsplit_once('.')?.1,
+        None => labels.get(REPLICA),
+    };
+    number.parse().ok()
+}
+
+/// Whether [`added`] may change this label of a series.
+pub(crate) fn affects(label: &str, stored: &Labels) -> bool {
+    label == "cpu"
+        || label.trim_start_matches("exported_") == LABEL
+        || ([INSTANCE, NAME, REPLICA, IMAGE].contains(&label) && !stored.get(CHOSEN).is_empty())
 }
 
 /// The labels of a stored series as queries see them; none if they are the same.
@@ -38,6 +82,15 @@ pub(crate) fn added(stored: &Labels) -> Option<Labels> {
     let (name, job, task) = (stored.name(), stored.get(LABEL), stored.get(TASK));
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     if !task.is_empty() {
+        // As in Prometheus, `instance` alone tells replicas apart.
+        if !stored.get(CHOSEN).is_empty() {
+            let [node, job, index] = [INSTANCE, JOB, REPLICA].map(|label| stored.get(label));
+            let instance = format!("{node}:{job}.{index}");
+            let own = [(LABEL, stored.get(CHOSEN)), (INSTANCE, instance.as_str())];
+            let others =
+                stored.iter().filter(|one| ![CHOSEN, NAME, REPLICA, IMAGE].contains(&one.0));
+            return Some(Labels::new(name, own.into_iter().chain(others)));
+        }
         if job.is_empty() && begins(&["container_", CONNECTIONS, RESTARTS]) {
             return Some(stored.with(LABEL, CONTAINERS));
         }

@@ -13,6 +13,14 @@ pub const JOB: &str = "orch_job";
 pub const REPLICA: &str = "orch_replica";
 /// The label with a task's name in its job.
 pub const TASK: &str = "orch_task";
+/// The label of a canary that is not promoted; its value is `true`.
+pub const CANARY: &str = "orch_canary";
+/// The label of an allocation that would otherwise have the series of an older one.
+pub const ALLOCATION_ID: &str = "orch_allocation";
+/// The label with the image of a container.
+pub const IMAGE: &str = "image";
+/// Whether a task's own metrics can be read.
+pub const UP: &str = "up";
 
 /// 1 for each allocation that has not ended: where it is, its version and its state.
 pub const ALLOCATION: &str = "orch_allocation_info";
@@ -42,6 +50,10 @@ pub const JOB_OOM_KILLS: &str = "orch_job_oom_kills_total";
 pub const JOB_DESIRED: &str = "orch_job_desired_replicas";
 /// Replicas of the service or system job that are ready.
 pub const JOB_READY: &str = "orch_job_ready_replicas";
+/// Whether the autoscaler waits for measurements.
+pub const JOB_UNMEASURED: &str = "orch_job_autoscale_waiting";
+/// Whether a check has paused the deployment.
+pub const JOB_INCONCLUSIVE: &str = "orch_job_check_inconclusive";
 /// Runs by `state`: all active ones, and the ended ones among the last 20.
 pub const JOB_RUNS: &str = "orch_job_runs";
 /// Runs that were created.
@@ -289,6 +301,8 @@ pub const MEASURED: &[(&str, &str)] = &[
     (FAILED, "Connections that were refused or given up"),
     (JOB_DESIRED, "Replicas that the service or system job should have"),
     (JOB_READY, "Replicas of the service or system job that are ready"),
+    (JOB_UNMEASURED, "1 while the autoscaler of the service waits for measurements, otherwise 0"),
+    (JOB_INCONCLUSIVE, "1 while a check has paused the deployment of the service, otherwise 0"),
     (JOB_RUNS, "Runs by `state`: all active ones, and the ended ones among the last 20"),
     (JOB_RUNS_CREATED, "Runs that were created"),
     (JOB_STEPS, "Steps of the active runs, or else of the last run, by `state`"),
@@ -324,7 +338,7 @@ pub const MEASURED: &[(&str, &str)] = &[
     (RESTARTS, "Restarts of the task on its node"),
     (UNANSWERED, "Connections that nobody has answered yet"),
     ("scrape_duration_seconds", "Time to read the task's own metrics"),
-    ("up", "1 if the task's own metrics could be read, otherwise 0"),
+    ("up", "1 if the task's own metrics could be read; 0 if not, or if it should run and does not"),
 ];
 
 /// The histogram to which one of [`MEASURED`] belongs.

@@ -35,6 +35,11 @@ impl SeriesSelection {
         self.matchers.iter().find(exact).map(|matcher| matcher.value.as_str())
     }
 
+    /// Only its conditions on a label.
+    pub fn matchers_of(&self, label: &str) -> Vec<Matcher> {
+        self.matchers.iter().filter(|matcher| matcher.label == label).cloned().collect()
+    }
+
     /// Whether a series passes all matchers.
     ///
     /// # Errors
@@ -42,8 +47,11 @@ impl SeriesSelection {
     pub fn matches(&self, labels: &Labels, budget: &QueryBudget) -> Result<bool, BudgetError> {
         budget.check()?;
         for matcher in &self.matchers {
-            let added =
-                if job_label::affects(&matcher.label) { job_label::added(labels) } else { None };
+            let added = if job_label::affects(&matcher.label, labels) {
+                job_label::added(labels)
+            } else {
+                None
+            };
             let labels = added.as_ref().unwrap_or(labels);
             if !matcher.matches_value(labels.get(&matcher.label), budget)? {
                 return Ok(false);

@@ -105,10 +105,6 @@ pub fn start(
     });
     supervisor.spawn(LeaderLog { consensus: consensus.clone(), leadership: leadership.clone() });
     supervisor.spawn(ImageScans(consensus.clone()));
-    if config.rebalance_every > Millis(0) {
-        supervisor
-            .spawn(Rebalancer { consensus: consensus.clone(), interval: config.rebalance_every });
-    }
     let sessions = Arc::new(Semaphore::new(SERVER_SESSIONS_MAX));
     let inner = Arc::new(Inner {
         topics: Broker::start(consensus.clone(), &supervisor, stop.clone()),
@@ -131,6 +127,10 @@ pub fn start(
         .max_encoding_message_size(USAGE_BYTES_MAX);
     let consensus = inner.consensus.clone();
     let handle = ServerHandle { inner };
+    if config.rebalance_every > Millis(0) {
+        let (inner, interval) = (handle.inner.clone(), config.rebalance_every);
+        handle.supervisor().spawn(Rebalancer { inner, interval });
+    }
     handle.supervisor().spawn(VolumeListings { consensus, agents: handle.clone() });
     (handle, service)
 }

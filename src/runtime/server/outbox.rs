@@ -11,6 +11,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 pub(crate) use self::sender::OutboxSender;
+pub use self::sender::parse_retry_after;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{ControllerResult, RunContext};
 use crate::state::{Command, Reply, State};

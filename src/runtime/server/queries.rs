@@ -55,6 +55,12 @@ impl MetricsReader {
         self.series.budget()
     }
 
+    /// The gaps so far, if samples may be missing: each is on two servers.
+    pub(crate) fn take_gaps(&mut self) -> Vec<String> {
+        let gaps = std::mem::take(&mut self.gaps);
+        if gaps.len() == 1 && self.series.unreachable.len() == 1 { Vec::new() } else { gaps }
+    }
+
     /// Every series is read here, so that no query can reach beyond `projects`.
     pub(crate) async fn select(
         &mut self,

@@ -34,7 +34,8 @@ impl Controller for SourceReports {
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
             let consensus = self.0.consensus();
-            let calls = ReportCalls { vault: self.0.clone(), sender: OutboxSender::new(consensus) };
+            let calls =
+                ReportCalls { vault: self.0.clone(), sender: OutboxSender::limited(consensus, 64) };
             outbox::run(&calls, consensus, context).await
         })
     }
@@ -46,7 +47,7 @@ struct ReportCalls {
 }
 
 impl Outbox for ReportCalls {
-    const CONCURRENCY: usize = 64;
+    const CONCURRENCY: usize = 4096;
     type Key = SourceId;
     type Input = Arc<Source>;
 

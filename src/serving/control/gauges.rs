@@ -6,8 +6,10 @@ use crate::auth::client::Authorities;
 use crate::auth::identity::{expiries, validity};
 use crate::auth::secret::digest;
 use crate::model::issuer::AuthMethod;
+use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::observe::metrics::Metrics;
+use crate::planner::pools::{failures, mass_loss};
 use crate::state::State;
 
 type GaugeSource = Box<dyn Fn(&Metrics, &State) + Send>;
@@ -38,13 +40,44 @@ impl GaugeSources {
         let sources = self.0.lock();
         metrics.certificate_expiry.reset();
         export_from_state(metrics, state, now);
-        metrics.pool_wanted_nodes.reset();
-        for pool in state.pools().all() {
-            let gauge = metrics.pool_wanted_nodes.with_label_values(&[pool.spec.name.as_str()]);
-            gauge.set(pool.status.wanted() as i64);
-        }
+        export_automation(metrics, state);
         sources.iter().for_each(|source| source(metrics, state));
         read()
+    }
+}
+
+fn export_automation(metrics: &Metrics, state: &State) {
+    let all = [
+        &metrics.pool_wanted_nodes,
+        &metrics.pool_failing,
+        &metrics.proxy_up,
+        &metrics.receiver_failures,
+        &metrics.rules_failing,
+    ];
+    all.iter().for_each(|gauges| gauges.reset());
+    let [pool_wanted_nodes, pool_failing, proxy_up, receiver_failures, rules_failing] = all;
+    for pool in state.pools().all() {
+        let name = [pool.spec.name.as_str()];
+        let is_failing = mass_loss(state, &pool.status).is_some() || !failures(pool).is_empty();
+        pool_wanted_nodes.with_label_values(&name).set(pool.status.wanted() as i64);
+        pool_failing.with_label_values(&name).set(is_failing.into());
+    }
+    for proxy in state.proxies().all() {
+        proxy_up
+            .with_label_values(&[proxy.name.as_str()])
+            .set((proxy.state == NodeState::Ready).into());
+    }
+    for queue in state.notifications().queues() {
+        let id = &queue.receiver.id;
+        let labels = [id.project.as_ref().map_or("", |own| own.as_str()), id.name.as_str()];
+        receiver_failures.with_label_values(&labels).set(queue.status.failures.into());
+    }
+    for file in state.alerts().files() {
+        let project = file.project.as_ref();
+        let errors = file.rules().filter_map(|rule| state.alerts().error(project, rule.id));
+        let gauge =
+            rules_failing.with_label_values(&[project.map_or("", |own| own.as_str()), &file.name]);
+        gauge.set(errors.filter(|error| !error.is_empty()).count() as i64);
     }
 }
 

@@ -13,6 +13,7 @@ use orch_env::observe;
 #[cfg(test)]
 use orch_jobfile as jobfile;
 use orch_model as model;
+use orch_planner as planner;
 use orch_rpc as rpc;
 use orch_series as series;
 use orch_server as server;

@@ -89,7 +89,7 @@ fn needs_promotion(
         && deployment.promoted_at.is_none()
         && deployment.steps.as_ref().is_none_or(|steps| steps.awaits_operator())
         && deployment.from.is_some_and(|from| !job.runs_current(from))
-        && progress.ready >= state.set_size(job)
+        && progress.ready >= crate::planner::progress::awaited_set_size(state, job)
 }
 
 /// Warnings about steps that would have no effect, or would pause a deployment.

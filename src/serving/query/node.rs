@@ -18,12 +18,13 @@ pub fn row(state: &State, node: &Node) -> NodeRow {
         id: format!("{:016x}", node.agent_id),
         state: match node.state {
             NodeState::Ready if draining => "draining",
+            NodeState::Ready if node.blocking_fault().is_some() => "degraded",
             NodeState::Ready if node.probation_until.is_some() => "probation",
             state => state.as_str(),
         }
         .to_owned(),
-        reason: node.reason.sentence(),
-        reason_code: node.reason.reason_code(),
+        reason: node.shown_reason().sentence(),
+        reason_code: node.shown_reason().reason_code(),
         eligible: node.eligible,
         class: node.class.clone(),
         address: node.address.clone(),

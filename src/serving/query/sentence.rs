@@ -286,7 +286,7 @@ impl SummaryInput<'_> {
     fn in_progress(&self, latest: &Deployment, from: u64) -> String {
         let (state, job) = (self.state, self.job);
         let progress = progress(state, self.now, job, latest);
-        let set = state.set_size(job);
+        let set = crate::planner::progress::awaited_set_size(state, job);
         let strategy = job.spec().update.strategy;
         let tried = strategy != UpdateStrategy::Rolling && latest.promoted_at.is_none();
         let version = latest.version;

@@ -69,6 +69,7 @@ fn receivers(owner: Option<&str>) -> Vec<Command> {
             sealed: Default::default(),
             local: false,
             matchers: Default::default(),
+            filters: Vec::new(),
             group_by: Vec::new(),
             group_wait: Default::default(),
             group_interval: Default::default(),

@@ -28,6 +28,7 @@ use crate::state::format::FORMAT;
 use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVersion};
 use crate::state::mesos_masters::{MasterZnode, MesosMasterChange};
 use crate::state::pools::{PoolChange, PoolDecision};
+use crate::state::proxies::ProxyChange;
 use crate::state::roles::RoleChange;
 use crate::state::volumes::{FoundVolume, VolumeChange, VolumeListing};
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
@@ -90,6 +91,15 @@ pub(super) const CASES: &[Case] = &[
             volumes: (0..cluster.size(orch_rpc::limits::NODE_VOLUMES_MAX)).map(found).collect(),
         };
         vec![VolumeChange::Listed(listing).into()]
+    }),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|id| ProxyChange::Report(parsed(&format!("p{id}")), Vec::new()).into())
+    }),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|id| Command::SetNodeFault {
+            node: parsed("n0"),
+            fault: Some(id.to_string()),
+        })
     }),
     case("the leader's znode below 127 new ones", |_| {
         let parent = "/a".repeat(MESOS_ZK_PATH_BYTES_MAX / 2);

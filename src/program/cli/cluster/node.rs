@@ -226,6 +226,9 @@ fn describe(status: &NodeStatus, output: &Output) -> String {
     }
     let is_there = !matches!(row.state.as_str(), "lost" | "left");
     text.push_str(match row.eligible && is_there {
+        true if row.state == "degraded" => {
+            ", not eligible for new work until that is fixed (orch node eligible overrides this)\n"
+        }
         true if row.probation_until.is_some() => {
             ", not eligible for new work until then (orch node eligible ends the probation)\n"
         }

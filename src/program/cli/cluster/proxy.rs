@@ -1,16 +1,17 @@
-//! `orch proxy status`: shows the status of proxies. `start` implements `orch proxy` without a
-//! verb, which starts one.
+//! `orch proxy status` and `rm`. `start` implements `orch proxy` without a verb, which starts one.
 
 use clap::{Args, Subcommand};
+use reqwest::Method;
+use serde_json::json;
 
 use super::start::ProxyFlags;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
-use crate::output::Cell;
+use crate::model::name::NodeName;
 use crate::output::format::age;
-use crate::view::Page;
-use crate::view::proxy::{ProxyPort, ProxyRow};
+use crate::output::{Cell, warn};
+use crate::view::proxy::{ProxyList, ProxyPort};
 
 /// Verbs and flags of `orch proxy`.
 #[derive(Debug, Args)]
@@ -32,12 +33,26 @@ pub(crate) struct ProxyArgs {
 pub(crate) enum ProxyVerb {
     /// Show proxies with what they pass on, and ports that could not be opened
     Status,
+    /// Remove a proxy that is gone, so that autoscaling and checks no longer wait for it
+    Rm {
+        /// The proxy
+        #[arg(value_name = "PROXY")]
+        name: NodeName,
+    },
 }
 
 pub(crate) async fn run(verb: ProxyVerb, context: &Context) -> Outcome {
-    let ProxyVerb::Status = verb;
+    if let ProxyVerb::Rm { name } = verb {
+        let call = ApiCall::new(Method::DELETE, ["proxies", name.as_str()]);
+        context.client.send(call.hint("orch proxy status")).await?;
+        context.output.value(&json!({ "removed": name }), || format!("proxy {name} removed"))?;
+        return Ok(Exit::DONE);
+    }
     let call = ApiCall::get(["proxies"]).hint("orch proxy --help");
-    let proxies = context.client.json::<Page<ProxyRow>>(call).await?.items;
+    let ProxyList { items: proxies, lost } = context.client.json(call).await?;
+    for name in lost {
+        warn(&format!("proxy {name} is lost; if it is gone, run: orch proxy rm {name}"));
+    }
     let output = &context.output;
     let headers = ["PROXY", "ADDRESS", "SERVICES", "CLIENTS", "REQUESTS/S", "PORTS", "UP"];
     output.rows(&proxies, &headers, "no proxies; start one with orch proxy", |row| {

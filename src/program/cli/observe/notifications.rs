@@ -12,8 +12,9 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::alert::LabelSet;
+use crate::model::matcher::LabelMatcher;
 use crate::model::notification::format_labels;
-use crate::model::time::Millis;
+use crate::model::time::{Millis, Timestamp};
 use crate::output::format::{count, or_dash, until};
 use crate::output::{Cell, warn};
 use crate::target::ProjectFlag;
@@ -21,10 +22,11 @@ use crate::view::Page;
 use crate::view::alert::{AlertRuleRow, ListAlerts};
 use crate::view::notification::{NotificationOwner, PutSilence, SilenceRow};
 use crate::view::query::ProjectRead;
+use crate::view::time::Time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NotificationCommand {
-    /// Send alerts to webhooks, Slack, mail or an Alertmanager
+    /// Send alerts to webhooks, PagerDuty, Slack, mail or an Alertmanager
     Receiver(ReceiverArgs),
     /// Send no notifications of an alert for a time; without a project, in the whole cluster
     Silence(SilenceArgs),
@@ -40,7 +42,7 @@ pub(crate) enum NotificationCommand {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch alert receiver put ops --webhook https://pager.example/hook --match severity=page
+  orch alert receiver put ops --pagerduty @key.txt --match 'severity=~page|critical'
   orch alert receiver put team --slack @slack-url.txt -p shop
   orch alert receiver test ops
 A receiver without a project gets all alerts of the cluster; see orch help notifications.")]
@@ -51,13 +53,16 @@ pub(crate) struct ReceiverArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SilenceArgs {
-    /// The name of the alert, for example CrashLoop
-    #[arg(value_name = "ALERT")]
-    alert: String,
+    /// The name of the alert, for example CrashLoop [default: any that --match selects]
+    #[arg(value_name = "ALERT", required_unless_present = "matchers")]
+    alert: Option<String>,
+    /// When it begins: 02:40 (the next, in UTC), or a date with a time [default: now]
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
     /// How long, for example 2h
     #[arg(long = "for", value_name = "DURATION")]
     duration: Millis,
-    /// Only alerts with this label; repeatable
+    /// Only alerts with this label; also !=, and =~ or !~ with a pattern; repeatable
     #[arg(long = "match", value_name = "LABEL=VALUE")]
     matchers: Vec<String>,
     /// The reason
@@ -76,34 +81,47 @@ fn is_quoted(value: &str) -> bool {
     value.starts_with('"') && value.ends_with('"') && value.matches('"').count() == 2
 }
 
-fn matchers(flags: &[String]) -> Result<LabelSet, Failure> {
-    let mut all = LabelSet::new();
+/// Those with `=`, which older servers know, and the others.
+fn matchers(flags: &[String]) -> Result<(LabelSet, Vec<String>), Failure> {
+    let (mut all, mut filters) = (LabelSet::new(), Vec::new());
     for flag in flags {
-        let pair = flag.split_once('=');
-        let pair = pair.filter(|(name, value)| !name.ends_with('!') && !value.starts_with('~'));
-        let Some((name, value)) = pair else {
-            let what = format!("--match {flag}: use LABEL=VALUE, for example severity=page");
-            return Err(Failure::usage(what));
-        };
+        let matcher: LabelMatcher =
+            flag.parse().map_err(|why| Failure::usage(format!("--match: {why}")))?;
+        let (name, value) = flag.split_once(['=', '~']).unwrap_or_default();
+        let value = if matcher.is_equality() { value } else { value.trim_start_matches('~') };
         if !is_quoted(value) && value.split_once(',').is_some_and(|(_, rest)| rest.contains('=')) {
             let what = format!(
                 "--match {flag} has several labels; repeat --match for each, or quote one value: 'LABEL=\"VALUE\"'"
             );
             return Err(Failure::usage(what));
         }
-        if all.insert(name.to_owned(), value.trim_matches('"').to_owned()).is_some() {
+        if !matcher.is_equality() {
+            filters.push(matcher.to_string());
+        } else if all.insert(name.to_owned(), value.trim_matches('"').to_owned()).is_some() {
             let what = format!("--match has {name} twice, and all must match; remove one");
             return Err(Failure::usage(what));
         }
     }
-    Ok(all)
+    Ok((all, filters))
+}
+
+fn format_matchers(matchers: &LabelSet, filters: &[String]) -> String {
+    let equal = Some(format_labels(matchers)).filter(|text| !text.is_empty());
+    equal.iter().chain(filters).map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+/// A time of day means its next occurrence.
+fn start_time(text: &str, now: Timestamp) -> Result<Time, Failure> {
+    let tomorrow = now + Millis::from_secs(24 * 3600);
+    Time::parse_or_time_of_day(text, tomorrow)
+        .map_err(|error| Failure::usage(format!("--at: {error}")))
 }
 
 /// Only a warning: a silence may be set before its rule is put.
 async fn warn_of_unknown_alert(silence: &SilenceRow, context: &Context) {
     let name = &silence.alert;
     // `NoLeader` has no rule.
-    if silence.firing > 0 || name == "NoLeader" {
+    if silence.firing > 0 || name.is_empty() || name == "NoLeader" {
         return;
     }
     let query = ListAlerts {
@@ -123,9 +141,12 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
     match command {
         NotificationCommand::Receiver(args) => receiver::run(args.verb, context).await?,
         NotificationCommand::Silence(args) => {
+            let (matchers, filters) = matchers(&args.matchers)?;
             let put = PutSilence {
-                alert: args.alert,
-                matchers: matchers(&args.matchers)?,
+                alert: args.alert.unwrap_or_default(),
+                matchers,
+                filters,
+                starts_at: args.at.map(|text| start_time(&text, output.now)).transpose()?,
                 duration: exact(args.duration),
                 comment: args.comment.unwrap_or_default(),
             };
@@ -135,9 +156,11 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
             warn_of_unknown_alert(&row, context).await;
             let firing = count(row.firing, "firing alert", "firing alerts");
             output.value(&row, || {
+                let what = if row.alert.is_empty() { "matching alerts" } else { &row.alert };
+                let from = row.starts_at.map(|at| format!(" from {at}")).unwrap_or_default();
                 format!(
-                    "{} silenced for {} ({firing}); end it with: orch alert unsilence {}",
-                    row.alert, args.duration, row.id
+                    "{what} silenced for {}{from} ({firing}); end it with: orch alert unsilence {}",
+                    args.duration, row.id
                 )
             })?;
         }
@@ -145,14 +168,22 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
             let query = ProjectRead { project: project.name(), consistency: context.consistency };
             let page: Page<SilenceRow> =
                 client.json(ApiCall::get(["silences"]).query(&query)).await?;
-            let headers = ["ID", "ALERT", "PROJECT", "MATCH", "FIRING", "ENDS", "BY", "COMMENT"];
+            let headers =
+                ["ID", "ALERT", "PROJECT", "MATCH", "FIRING", "STARTS", "ENDS", "BY", "COMMENT"];
             output.rows(&page.items, &headers, "no silences", |row| {
                 vec![
                     Cell::number(row.id),
-                    row.alert.clone().into(),
+                    or_dash(row.alert.clone()).into(),
                     or_dash(row.project.clone().unwrap_or_default()).into(),
-                    or_dash(format_labels(&row.matchers)).into(),
+                    or_dash(format_matchers(&row.matchers, &row.filters)).into(),
                     Cell::number(row.firing),
+                    or_dash(
+                        row.starts_at
+                            .filter(|at| at.0 > output.now)
+                            .map(|at| until(output.now, at))
+                            .unwrap_or_default(),
+                    )
+                    .into(),
                     until(output.now, row.until).into(),
                     or_dash(row.created_by.clone()).into(),
                     or_dash(row.comment.clone()).into(),
@@ -178,6 +209,9 @@ mod tests {
             ("a=1,b=2", false),
             (r#"a="1",b="2""#, false),
             ("a=1,2", true),
+            ("a!=1,b=2", false),
+            ("a=~1|2{1,2}", true),
+            ("a!~(", false),
             (r#"subject="CN=a,O=b""#, true),
         ] {
             assert_eq!(matchers(&[flag.to_owned()]).is_ok(), is_valid, "{flag}");

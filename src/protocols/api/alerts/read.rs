@@ -31,7 +31,10 @@ fn row(state: &ClusterState, alert: &Alert, now: Timestamp) -> AlertRow {
         Some(Suppression::Silenced { id, until }) => {
             (Some(id), format!("silenced until {}", Time(until)))
         }
-        Some(Suppression::Inhibited { node }) => (None, format!("inhibited: node {node} was lost")),
+        Some(Suppression::Inhibited { node }) => (
+            None,
+            format!("inhibited: node {node} was lost; only receivers without NodeLost get it"),
+        ),
         None => (None, String::new()),
     };
     AlertRow { silence, suppressed, ..AlertRow::from(alert) }

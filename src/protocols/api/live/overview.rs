@@ -226,7 +226,7 @@ fn nodes(
         }
         let urgency = match row.state.as_str() {
             "lost" => "failing",
-            "suspect" | "probation" => "notice",
+            "suspect" | "probation" | "degraded" => "notice",
             _ => continue,
         };
         let NodeRow { name, state, reason, .. } = &row;

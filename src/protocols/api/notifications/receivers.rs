@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 
-use super::request::{check_label_names, check_matchers, duration, owner};
+use super::request::{check_label_names, check_matchers, duration, owner, parse_filters};
 use crate::control::admission::check_exists;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{
@@ -21,9 +21,12 @@ use crate::model::name::ReceiverName;
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::privileges::Privilege;
 use crate::model::time::Millis;
-use crate::server::notifications::{check_destination, open_destination, send_test};
+use crate::server::notifications::{
+    check_destination, destination_kind, needs_format_4, open_destination, send_test,
+};
 use crate::server::secrets::vault::VaultError;
 use crate::state::State as ClusterState;
+use crate::state::format::FOURTH;
 use crate::state::notifications::{NotificationChange, ReceiverQueue};
 use crate::view::Page;
 use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
@@ -54,6 +57,7 @@ fn row(state: &ClusterState, queue: &ReceiverQueue) -> ReceiverRow {
         kind: receiver.kind.as_str().to_owned(),
         state: word.to_owned(),
         matchers: receiver.matchers.clone(),
+        filters: receiver.filters.iter().map(ToString::to_string).collect(),
         group_by: receiver.group_by.clone(),
         group_wait: receiver.group_wait.to_string(),
         group_interval: receiver.group_interval.to_string(),
@@ -89,10 +93,11 @@ pub(super) async fn list_receivers(
 
 /// The receiver of a request, without its destination.
 fn parse(id: ReceiverId, put: &PutReceiver) -> Result<Receiver, Problem> {
-    let (kind, is_loopback) = check_destination(&put.destination).map_err(Problem::invalid)?;
+    let kind = destination_kind(&put.destination).map_err(Problem::invalid)?;
     let is_grouped = !matches!(kind, ReceiverKind::Alertmanager | ReceiverKind::Heartbeat);
     for (field, is_set, applies) in [
         ("matchers", !put.matchers.is_empty(), kind != ReceiverKind::Heartbeat),
+        ("filters", !put.filters.is_empty(), kind != ReceiverKind::Heartbeat),
         ("group_by", put.group_by.is_some(), is_grouped),
         ("group_wait", put.group_wait.is_some(), kind != ReceiverKind::Heartbeat),
         ("group_interval", put.group_interval.is_some(), kind != ReceiverKind::Heartbeat),
@@ -113,17 +118,20 @@ fn parse(id: ReceiverId, put: &PutReceiver) -> Result<Receiver, Problem> {
     let wait = put.group_wait.as_deref().unwrap_or(wait);
     let interval = put.group_interval.as_deref().unwrap_or(interval);
     let repeat = put.repeat_interval.as_deref().unwrap_or(repeat);
-    Ok(Receiver {
+    let receiver = Receiver {
         id,
         kind,
         sealed: RawBytes::default(),
-        local: put.local || is_loopback,
+        local: put.local,
+        filters: parse_filters(&put.filters)?,
         matchers: put.matchers.clone(),
         group_by,
         group_wait: duration("group_wait", wait, Millis(0))?,
         group_interval: duration("group_interval", interval, Millis(0))?,
         repeat_interval: duration("repeat_interval", repeat, Millis::from_secs(1))?,
-    })
+    };
+    let is_loopback = check_destination(&put.destination, &receiver).map_err(Problem::invalid)?;
+    Ok(Receiver { local: put.local || is_loopback, ..receiver })
 }
 
 /// An unchanged destination keeps its bytes, so that it is not notified again.
@@ -139,6 +147,11 @@ async fn seal(
         return Err(Problem::too_large(format!("destination must have at most {max} bytes")));
     }
     let state = context.newest().await?.state;
+    if needs_format_4(destination) && state.format() < FOURTH {
+        return Err(Problem::conflict(
+            "PagerDuty, headers, templates and console_url need format 4; upgrade every server to this release (see `orch server ls -o wide`), then try again",
+        ));
+    }
     if let Some(known) = state.notifications().queue(id)
         && state.secrets().keys().contains(&known.receiver.sealed_by())
         && open_destination(&context.vault, &known.receiver).await.as_ref() == Ok(destination)

@@ -6,6 +6,7 @@ use crate::limits::{
 };
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::alert::LabelSet;
+use crate::model::matcher::LabelMatcher;
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
 use crate::view::notification::NotificationOwner;
@@ -60,4 +61,16 @@ pub(super) fn check_label_names(field: &str, names: &[String]) -> Result<(), Pro
 pub(super) fn check_matchers(matchers: &LabelSet) -> Result<(), Problem> {
     check_label_names("matchers", &matchers.keys().cloned().collect::<Vec<_>>())?;
     matchers.values().try_for_each(|value| check_text("matchers", value))
+}
+
+pub(super) fn parse_filters(texts: &[String]) -> Result<Vec<LabelMatcher>, Problem> {
+    if texts.len() > NOTIFICATION_LABELS_MAX {
+        let max = NOTIFICATION_LABELS_MAX;
+        return Err(Problem::invalid(format!("filters must have at most {max} matchers")));
+    }
+    let parse = |text: &String| {
+        check_text("filters", text)?;
+        text.parse().map_err(|why| Problem::invalid(format!("filters: {why}")))
+    };
+    texts.iter().map(parse).collect()
 }

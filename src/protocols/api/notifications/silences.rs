@@ -6,12 +6,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 
-use super::request::{WRITE, check_matchers, check_text, duration, owner};
+use super::request::{WRITE, check_matchers, check_text, duration, owner, parse_filters};
 use crate::control::admission::check_exists;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, NoParams, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
+use crate::limits::NOTIFICATION_DURATION_MS_MAX;
 use crate::model::notification::Silence;
 use crate::model::time::Millis;
 use crate::state::State as ClusterState;
@@ -32,6 +33,8 @@ fn row(state: &ClusterState, silence: &Silence) -> SilenceRow {
         project: silence.project.as_ref().map(ToString::to_string),
         alert: silence.alert.clone(),
         matchers: silence.matchers.clone(),
+        filters: silence.filters.iter().map(ToString::to_string).collect(),
+        starts_at: silence.starts_at.map(Into::into),
         until: silence.until.into(),
         created_by: silence.by.clone(),
         comment: silence.comment.clone(),
@@ -60,7 +63,7 @@ pub(super) async fn list_silences(
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 
-/// Adds a silence, or replaces the one with the same project, alert and matchers.
+/// Adds a silence, or replaces the one with the same project, alert, matchers and start.
 #[utoipa::path(
     post, path = "/v1/silences", tag = "alerts", params(NotificationOwner, WriteHeaders),
     request_body = PutSilence,
@@ -74,18 +77,42 @@ pub(super) async fn put_silence(
     JsonBody(put): JsonBody<PutSilence>,
 ) -> Result<Json<SilenceRow>, ProblemResponse> {
     let project = owner(&caller, &query)?;
-    if put.alert.is_empty() {
-        return Err(Problem::invalid("alert is empty; name one, for example CrashLoop").into());
+    let filters = parse_filters(&put.filters)?;
+    let is_narrow = !put.alert.is_empty()
+        || put.matchers.values().any(|value| !value.is_empty())
+        || filters.iter().any(|filter| !filter.matches(""));
+    if !is_narrow {
+        return Err(Problem::invalid(
+            "the silence could match every alert; name one, for example CrashLoop, or a label that alerts must have",
+        ).into());
     }
     check_text("alert", &put.alert)?;
     check_text("comment", &put.comment)?;
     check_matchers(&put.matchers)?;
     let lasts = duration("duration", &put.duration, Millis::from_secs(1))?;
+    let (starts_at, now) = (put.starts_at.map(|at| at.0), context.consensus.state_time());
+    if starts_at
+        .is_some_and(|at| at + lasts <= now || at.since(now).0 > NOTIFICATION_DURATION_MS_MAX)
+    {
+        return Err(Problem::invalid(
+            "starts_at must be within a year, and the silence must not be over",
+        )
+        .into());
+    }
     if let Some(project) = &project {
         check_exists(&context, &caller, project).await?;
     }
     let (PutSilence { alert, matchers, comment, .. }, by) = (put, caller.name().to_owned());
-    let silence = Arc::new(Silence { project, alert, matchers, by, comment, ..Silence::default() });
+    let silence = Arc::new(Silence {
+        project,
+        alert,
+        matchers,
+        by,
+        comment,
+        filters,
+        starts_at,
+        ..Silence::default()
+    });
     context
         .propose(&caller, key, NotificationChange::PutSilence(silence.clone(), lasts).into())
         .await?;

@@ -9,7 +9,8 @@ use lettre::message::header::ContentType;
 use lettre::transport::smtp;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
-use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::commands;
+use lettre::transport::smtp::extension::{ClientId, MailBodyParameter, MailParameter};
 
 use super::{EgressError, Loopback};
 use crate::root_cause;
@@ -71,7 +72,7 @@ fn format_message(mail: &Mail) -> Option<Message> {
         .ok()
 }
 
-pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<(), EgressError> {
+pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<Vec<String>, EgressError> {
     let message =
         format_message(&mail).ok_or_else(|| EgressError::Setup("invalid mail address".into()))?;
     let found = tokio::net::lookup_host((mail.host.clone(), mail.port)).await;
@@ -85,7 +86,8 @@ pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<(), EgressErr
         MailEncryption::StartTls => (None, Some(TlsParameters::new(mail.host)?)),
         MailEncryption::Tls => (Some(TlsParameters::new(mail.host)?), None),
     };
-    let (hello, mut connected) = (ClientId::default(), Err(EgressError::Forbidden));
+    let (hello, mut connected) =
+        (ClientId::Domain(crate::net::host_name()), Err(EgressError::Forbidden));
     for address in allowed {
         let attempt = AsyncSmtpConnection::connect_tokio1(
             address,
@@ -107,8 +109,27 @@ pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<(), EgressErr
         let credentials = Credentials::new(user, password);
         connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await?;
     }
-    connection.send(message.envelope(), &message.formatted()).await?;
+    let (envelope, text) = (message.envelope(), message.formatted());
+    let mut addresses = envelope.to().iter().chain(envelope.from());
+    let utf8 =
+        addresses.any(|one| !one.to_string().is_ascii()).then_some(MailParameter::SmtpUtfEight);
+    let eight_bit =
+        (!text.is_ascii()).then_some(MailParameter::Body(MailBodyParameter::EightBitMime));
+    let parameters = utf8.into_iter().chain(eight_bit).collect();
+    connection.command(commands::Mail::new(envelope.from().cloned(), parameters)).await?;
+    let mut refused = Vec::new();
+    for to in envelope.to() {
+        if let Err(error) = connection.command(commands::Rcpt::new(to.clone(), Vec::new())).await {
+            let Some(code) = error.status() else { return Err(error.into()) };
+            refused.push(format!("the mail server answered {code} for {to}"));
+        }
+    }
+    let is_accepted = refused.len() < envelope.to().len();
+    if is_accepted {
+        connection.command(commands::Data).await?;
+        connection.message(&text).await?;
+    }
     // Sends QUIT; the message is accepted whatever the response.
     connection.abort().await;
-    Ok(())
+    if is_accepted { Ok(refused) } else { Err(EgressError::Failed(refused.join("; "))) }
 }

@@ -40,7 +40,11 @@ impl Egress for OsEgress {
         })
     }
 
-    fn send_mail(&self, mail: Mail, loopback: Loopback) -> BoxFuture<'_, Result<(), EgressError>> {
+    fn send_mail(
+        &self,
+        mail: Mail,
+        loopback: Loopback,
+    ) -> BoxFuture<'_, Result<Vec<String>, EgressError>> {
         Box::pin(super::mail::send(mail, loopback))
     }
 }

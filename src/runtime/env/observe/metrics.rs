@@ -121,6 +121,14 @@ pub struct MetricValues {
     pub disk_size: IntGauge,
     /// The wanted size of each pool.
     pub pool_wanted_nodes: IntGaugeVec,
+    /// Whether each pool needs an operator.
+    pub pool_failing: IntGaugeVec,
+    /// Whether each proxy reports.
+    pub proxy_up: IntGaugeVec,
+    /// Failed deliveries in a row, by receiver.
+    pub receiver_failures: IntGaugeVec,
+    /// Rules that fail, by file.
+    pub rules_failing: IntGaugeVec,
     /// When certificates expire, by kind and name.
     pub certificate_expiry: IntGaugeVec,
     /// Failed attempts of each host name that waits for a certificate.
@@ -345,6 +353,26 @@ impl Metrics {
                 "orch_pool_wanted_nodes",
                 "Nodes that a pool should have, including booting ones",
                 &["pool"],
+            )?,
+            pool_failing: gauges(
+                "orch_pool_failing",
+                "1 if a pool is halted or paused, its provider fails, or a node does not join or stop",
+                &["pool"],
+            )?,
+            proxy_up: gauges(
+                "orch_proxy_up",
+                "1 if a proxy reports, 0 if it is lost or has left",
+                &["proxy"],
+            )?,
+            receiver_failures: gauges(
+                "orch_receiver_failures",
+                "Failed notifications to a receiver since its last delivery",
+                &["project", "receiver"],
+            )?,
+            rules_failing: gauges(
+                "orch_alert_rules_failing",
+                "Rules of a file that fail, or have incomplete data",
+                &["project", "file"],
             )?,
             certificate_expiry: gauges(
                 "orch_certificate_expiry_timestamp_seconds",

@@ -18,7 +18,7 @@ use crate::limits::PUBLIC_KEY_BYTES_MAX;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
-use crate::proxy::service::ProxyReports;
+use crate::proxy::reports::ProxyReports;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::rpc::v1::admission_server::AdmissionServer;

@@ -8,7 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::encoder::AssignmentEncoder;
 use crate::limits::ORDERS_BYTES;
 use crate::model::allocation::{AllocStatus, Allocation, Desired};
-use crate::model::name::{AllocId, NodeName};
+use crate::model::job::UpdateStrategy;
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::rpc::v1;
 use crate::state::State;
 use crate::state::codec::{self, CodecError};
@@ -16,8 +17,8 @@ use crate::state::codec::{self, CodecError};
 /// The last order that an agent received for an allocation, with its generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LastSentOrder {
-    /// Assigned to run.
-    Run(u64),
+    /// Assigned to run, and whether as a canary.
+    Run(u64, bool),
     /// Ordered to stop.
     Stop(u64),
     /// Ended; the agent keeps its logs until it has to delete them.
@@ -25,10 +26,10 @@ enum LastSentOrder {
 }
 
 impl LastSentOrder {
-    fn of(alloc: &Allocation) -> LastSentOrder {
+    fn of(state: &State, alloc: &Allocation) -> LastSentOrder {
         match alloc.desired {
             _ if alloc.ended() => LastSentOrder::Ended,
-            Desired::Run => LastSentOrder::Run(alloc.grant.generation),
+            Desired::Run => LastSentOrder::Run(alloc.grant.generation, state.is_canary(alloc)),
             Desired::Stop(_) => LastSentOrder::Stop(alloc.grant.generation),
         }
     }
@@ -122,7 +123,7 @@ impl SentAssignments {
         for alloc in state.allocs_on(node) {
             let sent = self.last_sent.get(&alloc.id);
             found += usize::from(sent.is_some());
-            if sent != Some(&LastSentOrder::of(alloc)) {
+            if sent != Some(&LastSentOrder::of(state, alloc)) {
                 if alloc.ended() {
                     return None;
                 }
@@ -139,12 +140,12 @@ impl SentAssignments {
         encoder: &mut AssignmentEncoder,
         pieces: &mut OrderChunks,
     ) -> Result<(), CodecError> {
-        let order = LastSentOrder::of(alloc);
+        let order = LastSentOrder::of(state, alloc);
         if self.last_sent.insert(alloc.id, order) == Some(order) {
             return Ok(());
         }
         match order {
-            LastSentOrder::Run(_) => {
+            LastSentOrder::Run(..) => {
                 let Some(mut assignment) = state.assignment(alloc) else { return Ok(()) };
                 if self.traces
                     && let Some(attempt) = &mut assignment.grant.attempt
@@ -161,6 +162,12 @@ impl SentAssignments {
         }
         Ok(())
     }
+}
+
+/// Whether any version of a job is deployed with canaries.
+pub(crate) fn has_canaries(state: &State, id: &JobId) -> bool {
+    let mut versions = state.job(id).into_iter().flat_map(|job| &job.versions);
+    versions.any(|one| matches!(one.spec.update.strategy, UpdateStrategy::Canary { .. }))
 }
 
 /// The assignment of an allocation that was adopted.

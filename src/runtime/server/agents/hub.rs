@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::dispatch::SentAssignments;
+use super::dispatch::{SentAssignments, has_canaries};
 use super::encoder::AssignmentEncoder;
 use super::pacing::DispatchQueue;
 use super::reports::{self, NodeReports};
@@ -317,6 +317,15 @@ impl AgentHub {
                             if let Some(agent_stream) = self.streams.get_mut(node) {
                                 agent_stream.enqueue(&mut self.queue);
                                 agent_stream.changed.push(*alloc);
+                            }
+                        }
+                        // Its canaries may no longer be canaries.
+                        Event::DeploymentChanged { job, .. } if has_canaries(state, job) => {
+                            for alloc in state.live_of(job) {
+                                if let Some(agent_stream) = self.streams.get_mut(&alloc.node) {
+                                    agent_stream.enqueue(&mut self.queue);
+                                    agent_stream.changed.push(alloc.id);
+                                }
                             }
                         }
                         Event::NodeChanged { node, .. } => self.follow_node(view, node),

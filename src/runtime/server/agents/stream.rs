@@ -146,6 +146,7 @@ type InFlight = BoxFuture<'static, (Option<u64>, Result<(), ProposeError>)>;
 /// Reads the messages of one agent.
 pub(crate) struct AgentReader {
     inner: Arc<Inner>,
+    fault_proposal: Option<tokio::task::JoinHandle<()>>,
     node: NodeName,
     agent_id: u64,
     /// The term in which the agent connected. A report must never be applied after those that the
@@ -171,6 +172,7 @@ impl AgentReader {
         let backlog = ReportQueue::default();
         Self {
             inner,
+            fault_proposal: None,
             node,
             agent_id,
             term,
@@ -282,7 +284,10 @@ impl AgentReader {
                 Err(Status::invalid_argument("unexpected hello: only the first message can be one"))
             }
             from_agent::Message::Heartbeat(heartbeat) => {
-                let stats = heartbeat.stats;
+                let mut stats = heartbeat.stats;
+                if let Some(stats) = &mut stats {
+                    self.record_fault(std::mem::take(&mut stats.fault));
+                }
                 for millis in stats.iter().flat_map(|s| &s.start_millis).take(HEARTBEAT_STARTS_MAX)
                 {
                     let seconds = f64::from(*millis) / 1000.0;
@@ -325,6 +330,25 @@ impl AgentReader {
                 Ok(())
             }
         }
+    }
+
+    /// Proposes the fault of the host if the state has another. The next heartbeat repeats that.
+    fn record_fault(&mut self, mut fault: String) {
+        fault.truncate(fault.floor_char_boundary(MESSAGE_BYTES_MAX));
+        let state = self.inner.consensus.views().borrow().state.clone();
+        let Some(node) = state.node(&self.node) else { return };
+        if state.format() < crate::state::format::FOURTH
+            || node.fault.as_ref().map_or("", |known| &known.message) == fault
+            || self.fault_proposal.as_ref().is_some_and(|task| !task.is_finished())
+        {
+            return;
+        }
+        let fault = Some(fault).filter(|fault| !fault.is_empty());
+        let command = Command::SetNodeFault { node: self.node.clone(), fault };
+        let (consensus, term) = (self.inner.consensus.clone(), self.term);
+        self.fault_proposal = Some(tokio::spawn(async move {
+            drop(consensus.propose_one_in_term(term, command.into()).await);
+        }));
     }
 
     fn propose(&self, mut proposal: ReportBatch) -> InFlight {

@@ -4,6 +4,7 @@
 //! A rule's only memory is its firing alerts, which are in the state too. Start at `RULES`;
 //! `evaluator` decides when each runs.
 
+mod automation;
 mod budgets;
 mod cluster;
 mod condition;
@@ -14,6 +15,8 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::automation::RECEIVER_FAILING;
+use self::automation::RULE_FAILING;
 pub use self::condition::Condition;
 use self::condition::RuleInput;
 pub use self::evaluator::BuiltinEvaluator;
@@ -88,6 +91,60 @@ pub const RULES: &[BuiltinRule] = {
         ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
+        warning(
+            "JobDegraded",
+            60,
+            State(jobs::degraded),
+            "a third or more of a job's replicas are not ready",
+        ),
+        page(
+            "ProxyDown",
+            10,
+            State(automation::lost_proxies),
+            "a proxy is lost, or a service's last one has left",
+        ),
+        warning(
+            "NodeDegraded",
+            30,
+            State(automation::degraded_nodes),
+            "a node gets no new work because of a fault of its host",
+        ),
+        page(
+            RECEIVER_FAILING,
+            60,
+            State(automation::failing_receivers),
+            "notifications to a receiver fail",
+        ),
+        warning(
+            RULE_FAILING,
+            60,
+            State(automation::failing_rules),
+            "a rule fails, or has incomplete data",
+        ),
+        warning(
+            "AutoscalerWaiting",
+            30,
+            State(automation::waiting_autoscalers),
+            "a service can't scale down for lack of measurements",
+        ),
+        warning(
+            "CheckInconclusive",
+            30,
+            State(automation::inconclusive_checks),
+            "a check has paused a deployment",
+        ),
+        page(
+            "PoolHalted",
+            0,
+            State(automation::halted_pools),
+            "a pool stops no node because too many are lost",
+        ),
+        warning(
+            "PoolFailing",
+            60,
+            State(automation::failing_pools),
+            "a pool is paused, its provider fails, or a node does not join or stop",
+        ),
         warning("ReplicasUnplaced", 60, State(jobs::unplaced), "no node can take a replica"),
         warning(
             "DeploymentStuck",

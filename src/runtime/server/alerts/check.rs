@@ -9,9 +9,10 @@ use super::template::{Template, TemplateQueries};
 use crate::model::alert::{RuleFile, RuleFileId};
 use crate::model::name::ProjectName;
 use crate::model::problem::Problem;
-use crate::series::names::{ALERTS, MEASURED, PROJECT};
+use crate::series::names::{ALERTS, INSTANCE, MEASURED, NAME, PROJECT, TASK, UP};
 use crate::series::promql::{Query, QueryData, QueryError, QueryResult, QuerySteps};
-use crate::series::{Labels, Matcher, QueryBudget, SeriesSelection, SeriesSet};
+use crate::series::{Labels, Matcher, QueryBudget, SeriesSelection, SeriesSet, job_label};
+use crate::silent::{job_of, selections_of};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -34,7 +35,7 @@ fn check(part: RulePart<'_>, text: &str, project: Option<&ProjectName>) -> Resul
     let template = || Template::parse(text).map_err(|why| format!("invalid template: {why}"));
     match part {
         RulePart::Expression => check_expression(text).map_err(|error| format!("{error}; see: orch help monitoring")),
-        RulePart::RecordedName => check_name(text),
+        RulePart::RecordedName => check_name(text, project.is_some()),
         RulePart::Annotation => template().map(drop),
         RulePart::Label(PROJECT) if project.is_some_and(|own| own.as_str() != text) => {
             Err("is always the project of the rule; remove it".to_owned())
@@ -75,7 +76,8 @@ fn check_expression(text: &str) -> Result<(), QueryError> {
     }
 }
 
-fn check_name(name: &str) -> Result<(), String> {
+/// A project could raise built-in alerts with the names of measured series.
+fn check_name(name: &str, is_of_project: bool) -> Result<(), String> {
     let is_valid = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == ':');
     if !is_valid {
@@ -83,10 +85,8 @@ fn check_name(name: &str) -> Result<(), String> {
             "{name:?} is not a valid metric name; use for example job:requests:rate5m"
         ));
     }
-    let prefixes = ["orch_", "container_", "node_", "machine_", "scrape_", ALERTS];
-    let is_own = name == "up"
-        || prefixes.iter().any(|prefix| name.starts_with(prefix))
-        || MEASURED.iter().any(|(known, _)| *known == name);
+    let is_own = ["orch_", ALERTS].iter().any(|prefix| name.starts_with(prefix))
+        || (is_of_project && MEASURED.iter().any(|(known, _)| *known == name));
     if is_own && !name.contains(':') {
         return Err(format!(
             "{name} is reserved for orch's own series; use a name with a colon, for example job:{name}"
@@ -95,8 +95,23 @@ fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether an expression takes `job` for a service: it groups by that, or drops only `instance`.
+fn groups_by_job(expr: &str) -> bool {
+    expr.match_indices('(').any(|(at, _)| {
+        let word = expr[..at].trim_end().rsplit(|c: char| !c.is_alphanumeric() && c != '_').next();
+        let list = expr[at + 1..].split(')').next().unwrap_or_default();
+        let has = |label: &str| list.split(',').any(|one| one.trim() == label);
+        match word {
+            Some("by") => has("job") && !has(INSTANCE),
+            Some("without") => has(INSTANCE) && !has("job"),
+            _ => false,
+        }
+    })
+}
+
 /// A warning for each metric that a file reads, but that had no series in the hour before `now`.
 /// Of its labels only `job` counts: published rules assume one, and others may select rare failures.
+/// Also warns where rules take `job` for a service, and each replica has its own.
 ///
 /// # Errors
 /// The series can't be read.
@@ -107,35 +122,51 @@ pub async fn missing_metrics(
 ) -> Result<Vec<String>, String> {
     let recorded: BTreeSet<String> =
         file.rules().filter(|rule| rule.is_recording).map(|rule| rule.name.clone()).collect();
-    let mut seen = BTreeSet::new();
-    let mut wanted = Vec::new();
-    for rule in file.rules() {
-        let selections =
-            Query::parse(&rule.expr).and_then(|query| query.selections(QuerySteps::once(now)));
-        for selection in selections.unwrap_or_default().values() {
-            let Some(name) = selection.name() else { continue };
-            let job = selection.value_of("job").map(str::to_owned);
-            if name != ALERTS
-                && !recorded.contains(name)
-                && seen.insert((name.to_owned(), job.clone()))
-            {
-                wanted.push((rule.name.clone(), name.to_owned(), job));
-            }
-        }
-    }
     let place =
         file.project.as_ref().map(|project| format!(" in project {project}")).unwrap_or_default();
-    let mut warnings = Vec::new();
-    for (rule, name, job) in wanted {
-        let mut matchers = vec![Matcher::named(&name)];
-        matchers.extend(job.as_deref().map(|job| Matcher::is("job", job)));
-        let selection =
-            SeriesSelection { matchers, from: now - HOUR_MS, to: now, labels_only: true };
-        let found = source.read(selection, file.project.clone()).await?;
-        source.query_budget().release(found.bytes());
-        if found.is_empty() {
-            let job = job.map(|job| format!("{{job={job:?}}}")).unwrap_or_default();
-            warnings.push(format!("{rule}: {name}{job} has no series{place} in the last hour; check the selector: orch help series"));
+    let (mut seen, mut advised, mut warnings) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for rule in file.rules() {
+        let is_grouped = groups_by_job(&rule.expr);
+        for selection in selections_of(&rule.expr, now) {
+            let Some(name) = selection.name() else { continue };
+            let (job, conditions) = (selection.value_of("job"), selection.matchers_of("job"));
+            let key = (name.to_owned(), job.map(str::to_owned), conditions.len(), is_grouped);
+            if name == ALERTS || recorded.contains(name) || !seen.insert(key) {
+                continue;
+            }
+            let mut read = async |mut matchers: Vec<Matcher>| {
+                matchers.push(Matcher::named(name));
+                let selection =
+                    SeriesSelection { matchers, from: now - HOUR_MS, to: now, labels_only: true };
+                let found = source.read(selection, file.project.clone()).await?;
+                source.query_budget().release(found.bytes());
+                Ok::<_, String>(found)
+            };
+            let mut found = read(conditions.clone()).await?;
+            let is_empty = found.is_empty();
+            if is_empty && !conditions.is_empty() {
+                found = read(Vec::new()).await?;
+            }
+            let is_per_replica =
+                |one: &&Labels| one.get("job") == job_label::of_task(one.get(NAME), one.get(TASK));
+            let jobs: BTreeSet<_> =
+                found.labels().filter(is_per_replica).filter_map(job_of).collect();
+            let rule = &rule.name;
+            if let Some(id) = jobs.first().filter(|_| is_empty || is_grouped) {
+                let value = job.unwrap_or(id.name.as_str());
+                // Any service has `up`, so that does not say which one is meant.
+                let file = if jobs.len() == 1 && name != UP {
+                    format!("the job file of {id}")
+                } else {
+                    "its job file".to_owned()
+                };
+                if advised.insert((file.clone(), value.to_owned())) {
+                    warnings.push(format!("{rule}: takes the label job of {name} for a service, but each replica has its own; set metrics.job: {value} in {file}"));
+                }
+            } else if is_empty {
+                let job = job.map(|job| format!("{{job={job:?}}}")).unwrap_or_default();
+                warnings.push(format!("{rule}: {name}{job} has no series{place} in the last hour; check the selector: orch help series"));
+            }
         }
     }
     Ok(warnings)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, select_all};
 use tokio::time::sleep;
 
+use super::LatestAnnotations;
 use super::builtin::{BuiltinEvaluator, BuiltinRule, Condition, RULES};
 use super::groups::run_files;
 use super::transition::{Transitions, while_true};
@@ -31,6 +32,7 @@ pub const BUILTIN_INTERVAL: Duration = Duration::from_secs(5);
 pub struct AlertController {
     pub consensus: Consensus,
     pub metrics: MetricsStore,
+    pub annotations: LatestAnnotations,
 }
 
 impl Controller for AlertController {
@@ -87,10 +89,14 @@ impl AlertController {
                 || table.is_enabled_anywhere(id);
             let found =
                 if is_on { evaluator.evaluate(rule, &state, now).await } else { Ok(Vec::new()) };
-            let (mut changes, error) = match found {
+            let (changed, error) = match found {
                 Ok(conditions) => builtin_changes(rule, conditions, &state, now),
-                Err(why) => (Vec::new(), shortened(&why)),
+                Err(why) => (Transitions::default(), shortened(&why)),
             };
+            let mut changes = changed.changes();
+            if !changed.refreshed.is_empty() {
+                self.annotations.update(&state, changed.refreshed);
+            }
             if table.error(None, id).unwrap_or_default().is_empty() != error.is_empty() {
                 changes.push(AlertChange::Health(RuleFileId::default(), vec![(id, error)]));
             }
@@ -107,7 +113,7 @@ fn builtin_changes(
     conditions: Vec<Condition>,
     state: &State,
     now: Timestamp,
-) -> (Vec<AlertChange>, String) {
+) -> (Transitions, String) {
     let (table, rule_id) = (state.alerts(), builtin_id(rule.name));
     let (mut changed, mut error) = (Transitions::default(), String::new());
     let mut current = BTreeMap::new();
@@ -139,7 +145,9 @@ fn builtin_changes(
             );
         } else if let Some(times) = while_true(known, rule.hold, now) {
             changed.activate(Alert { id, labels, annotations, rule: rule_id, ..times });
+        } else if let Some(known) = known.filter(|known| known.firing_since.is_some()) {
+            changed.refresh(known, annotations);
         }
     }
-    (changed.changes(), error)
+    (changed, error)
 }

@@ -17,6 +17,7 @@ use crate::series::names::{INSTANCE, NODE_CPU_USED, PROJECT};
 use crate::series::promql::{Query, QueryData, QueryResult, QuerySteps, Values, format_number};
 use crate::series::recorded::RecordedSeries;
 use crate::series::{GRID_MS, Labels, Matcher, SeriesSelection, job_label};
+use crate::silent::lost_reporters;
 use crate::state::State;
 use crate::state::alerts::AlertChange;
 
@@ -34,6 +35,8 @@ pub struct GroupOutcome {
     /// For each rule in order, its ID and its error, which is empty if there was none.
     pub errors: Vec<(u64, String)>,
     pub recorded: RecordedSeries,
+    /// The alerts that keep firing, with new annotations; none if there is no receiver.
+    pub refreshed: Vec<Alert>,
 }
 
 /// Evaluates the rules of one file.
@@ -53,6 +56,7 @@ pub struct RuleEvaluator<'a> {
     selections: Vec<SeriesSelection>,
     queries: TemplateQueries,
     late_nodes: Option<BTreeSet<String>>,
+    has_receivers: bool,
 }
 
 fn text(error: impl ToString) -> String {
@@ -97,6 +101,7 @@ impl<'a> RuleEvaluator<'a> {
             selections: Vec::new(),
             queries: TemplateQueries::new(),
             late_nodes: None,
+            has_receivers: false,
         }
     }
 
@@ -110,6 +115,7 @@ impl<'a> RuleEvaluator<'a> {
     ) -> GroupOutcome {
         let (file, table) = (self.file, state.alerts());
         let project = file.project.as_ref();
+        self.has_receivers = state.notifications().queues().next().is_some();
         for rule in table.files_of(project).into_iter().flat_map(|file| file.rules()) {
             if rule.is_recording && table.error(project, rule.id).is_some_and(|why| !why.is_empty())
             {
@@ -129,13 +135,14 @@ impl<'a> RuleEvaluator<'a> {
             let done = if rule.is_recording {
                 self.recording_rule(rule, group, previous).await
             } else {
-                self.alerting_rule(rule, group, &known, now).await.and_then(|mut changed| {
+                self.alerting_rule(rule, group, &known, (state, now)).await.and_then(|mut changed| {
                     let new = changed.active.iter().filter(|one| !known.contains_key(&one.id.fingerprint));
                     free = (free + changed.resolved.len()).checked_sub(new.count()).ok_or_else(|| {
                         format!("more than {ALERTS_MAX} alerts, the limit for a project; aggregate the expression")
                     })?;
                     all.active.append(&mut changed.active);
                     all.resolved.append(&mut changed.resolved);
+                    all.refreshed.append(&mut changed.refreshed);
                     Ok(())
                 })
             };
@@ -146,7 +153,12 @@ impl<'a> RuleEvaluator<'a> {
             errors.push((rule.id, error.unwrap_or_default()));
         }
         self.recorded.0.retain(|_, values| !values.is_empty());
-        GroupOutcome { changes: all.changes(), errors, recorded: self.recorded }
+        GroupOutcome {
+            changes: all.changes(),
+            errors,
+            recorded: self.recorded,
+            refreshed: all.refreshed,
+        }
     }
 
     /// Evaluates an expression at these steps, or else at `at`.
@@ -252,7 +264,7 @@ impl<'a> RuleEvaluator<'a> {
         rule: &Rule,
         group: &RuleGroup,
         known: &RuleAlerts,
-        now: Timestamp,
+        (state, now): (&State, Timestamp),
     ) -> Result<Transitions, String> {
         let samples = self.samples(&rule.expr).await?;
         let selections = std::mem::take(&mut self.selections);
@@ -262,13 +274,21 @@ impl<'a> RuleEvaluator<'a> {
         }
         let budget = self.source.query_budget();
         let before = budget.used();
-        let late = self.late_instances(selections).await;
+        let lost =
+            lost_reporters(self.source, (state, self.file.project.as_ref()), &selections).await;
+        let late = self.late_instances(state, selections).await;
         budget.settle(before).map_err(text)?;
-        let late = late?;
+        let (lost, late) = (lost?, late?);
         for alert in ended.values() {
-            let waits = match alert.label(INSTANCE) {
+            let instance = job_label::host_of(alert.label(INSTANCE));
+            let gap = if instance.is_empty() { lost.values().next() } else { lost.get(instance) };
+            if let Some(gap) = gap.filter(|_| alert.firing_since.is_some()) {
+                self.gap = Some(format!("incomplete data: {gap}"));
+                continue;
+            }
+            let waits = match instance {
                 "" => !late.is_empty(),
-                instance => {
+                _ => {
                     late.contains(instance)
                         || (alert.label(job_label::LABEL) == job_label::SERVER
                             && self.source.is_unreachable(instance))
@@ -284,6 +304,7 @@ impl<'a> RuleEvaluator<'a> {
     /// The nodes that had series of these selections, and have recently stopped sending any.
     async fn late_instances(
         &mut self,
+        state: &State,
         selections: Vec<SeriesSelection>,
     ) -> Result<BTreeSet<String>, String> {
         let (from, to) = (self.at - LATE_MS, self.at);
@@ -295,6 +316,9 @@ impl<'a> RuleEvaluator<'a> {
                 .await?;
             let mut series = found.into_series();
             series.retain(|one| one.points.at.last().is_some_and(|last| to - last >= GRID_MS));
+            series.retain(|one| {
+                one.labels.get(INSTANCE).parse().is_ok_and(|name| state.node(&name).is_some())
+            });
             self.late_nodes =
                 Some(series.iter().map(|one| one.labels.get(INSTANCE).to_owned()).collect());
         }
@@ -306,7 +330,10 @@ impl<'a> RuleEvaluator<'a> {
             let recent = SeriesSelection { from, to, ..selection };
             let found = self.source.read(recent, self.file.project.clone()).await?;
             late.extend(
-                found.labels().filter_map(|labels| nodes.get(labels.get(INSTANCE))).cloned(),
+                found
+                    .labels()
+                    .filter_map(|labels| nodes.get(job_label::host_of(labels.get(INSTANCE))))
+                    .cloned(),
             );
         }
         Ok(late)
@@ -343,8 +370,14 @@ impl<'a> RuleEvaluator<'a> {
             if !seen.insert(fingerprint) {
                 return Err(duplicate(&format_labels(&labels)));
             }
-            let Some(times) = while_true(ended.remove(&fingerprint).as_ref(), rule.hold, now)
-            else {
+            let known = ended.remove(&fingerprint);
+            let Some(times) = while_true(known.as_ref(), rule.hold, now) else {
+                if let Some(known) =
+                    known.filter(|one| self.has_receivers && one.firing_since.is_some())
+                {
+                    let latest = self.expand(&annotations, &series, value).await?;
+                    changed.refresh(&known, latest);
+                }
                 continue;
             };
             let mut alert = Alert {

@@ -200,9 +200,12 @@ impl GroupTask {
         let done = done.map_err(|_| {
             format!("the group timed out after {limit}; split it, or select fewer series")
         })?;
-        let GroupOutcome { changes, mut errors, recorded } =
+        let GroupOutcome { changes, mut errors, recorded, refreshed } =
             done.map_err(|error| error.to_string())?;
         self.recorded = Arc::new(recorded);
+        if !refreshed.is_empty() {
+            scheduler.controller.annotations.update(&scheduler.controller.state(), refreshed);
+        }
         let (stored, proposed) = futures::future::join(
             self.store(at - offset),
             scheduler.controller.propose(scheduler.term, changes),

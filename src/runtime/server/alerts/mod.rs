@@ -3,6 +3,7 @@
 //! Start at `controller` for when rules run, at `evaluate` for one evaluation of a group, at
 //! `transition` for the states of an alert. `check` reads rule files, `replay` tests them on the past.
 
+mod annotations;
 pub mod builtin;
 mod check;
 mod controller;
@@ -10,9 +11,10 @@ mod evaluate;
 mod groups;
 mod replay;
 mod source;
-mod template;
+pub(crate) mod template;
 mod transition;
 
+pub use self::annotations::LatestAnnotations;
 pub use self::check::{missing_metrics, read_rule_file};
 pub use self::controller::{AlertController, BUILTIN_INTERVAL};
 pub use self::evaluate::{GroupOutcome, RuleEvaluator};

@@ -33,11 +33,7 @@ impl RuleSource for MetricsReader {
         Box::pin(async move {
             self.projects = project.map(|project| [project].into());
             let mut found = self.select(selection).await.map_err(|error| error.to_string())?;
-            found.gaps = std::mem::take(&mut self.gaps);
-            // Each sample is on two servers.
-            if found.gaps.len() == 1 && self.series.unreachable.len() == 1 {
-                found.gaps.clear();
-            }
+            found.gaps = self.take_gaps();
             Ok(found)
         })
     }

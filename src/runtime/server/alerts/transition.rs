@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::limits::{ALERT_BYTES_MAX, ALERT_UPDATES_MAX};
-use crate::model::alert::{Alert, AlertId};
+use crate::model::alert::{Alert, AlertId, LabelSet};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::alerts::AlertChange;
 
@@ -30,22 +30,33 @@ pub(super) fn while_true(
 pub(super) struct Transitions {
     pub(super) active: Vec<Arc<Alert>>,
     pub(super) resolved: Vec<AlertId>,
+    /// Those that keep firing, with new annotations.
+    pub(super) refreshed: Vec<Alert>,
+}
+
+/// With as much of its annotations as fits.
+fn bounded(mut alert: Alert) -> Alert {
+    while alert.bytes() > ALERT_BYTES_MAX {
+        let longest = alert.annotations.values_mut().max_by_key(|text| text.len());
+        match longest.filter(|text| !text.is_empty()) {
+            Some(text) => text.truncate(text.floor_char_boundary(text.len() / 2)),
+            None => {
+                alert.annotations.clear();
+                break;
+            }
+        }
+    }
+    alert
 }
 
 impl Transitions {
-    /// Adds an alert, with as much of its annotations as fits.
-    pub(super) fn activate(&mut self, mut alert: Alert) {
-        while alert.bytes() > ALERT_BYTES_MAX {
-            let longest = alert.annotations.values_mut().max_by_key(|text| text.len());
-            match longest.filter(|text| !text.is_empty()) {
-                Some(text) => text.truncate(text.floor_char_boundary(text.len() / 2)),
-                None => {
-                    alert.annotations.clear();
-                    break;
-                }
-            }
-        }
-        self.active.push(Arc::new(alert));
+    pub(super) fn activate(&mut self, alert: Alert) {
+        self.active.push(Arc::new(bounded(alert)));
+    }
+
+    /// Handles a firing alert whose state stays the same.
+    pub(super) fn refresh(&mut self, known: &Alert, annotations: LabelSet) {
+        self.refreshed.push(bounded(Alert { annotations, ..known.clone() }));
     }
 
     /// Handles an alert whose condition no longer holds.

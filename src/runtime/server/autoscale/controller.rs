@@ -12,6 +12,7 @@ use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::env::work::WorkQueue;
 use crate::model::name::{AllocId, JobId};
+use crate::model::node::NodeState;
 use crate::planner::autoscale::rule::INTERVAL_MS;
 use crate::planner::autoscale::{ScalingInputs, ServiceScaler};
 use crate::state::{Command, Request, State};
@@ -98,6 +99,9 @@ impl Autoscaler {
                 }
             }
         }
+        let unreported = self.proxies.unreported(state);
+        inputs.late_proxy =
+            unreported.iter().find(|one| one.state == NodeState::Ready).map(|one| one.gap());
         for traffic in self.proxies.all().into_iter().flat_map(|report| report.traffic) {
             inputs.traffic.entry(traffic.job.clone()).or_default().push(traffic);
         }

@@ -9,16 +9,21 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
+use crate::alerts::RuleSource as _;
 use crate::consensus::Consensus;
 use crate::env::work::WorkQueue;
+use crate::model::allocation::AllocStatus;
 use crate::model::autoscale::ScalingSignal;
 use crate::model::job::JobSpec;
+use crate::model::measured::Measured;
 use crate::model::name::{JobId, ProjectName};
 use crate::planner::autoscale::ScalingInputs;
 use crate::planner::autoscale::rule::{FORECAST_STEP_MS, FORECAST_STEPS, predicted_replicas};
 use crate::series::analysis::forecast::{Forecast, present};
-use crate::series::names::{JOB, JOB_DESIRED, PROXY_CONNECTIONS, PROXY_REQUESTS};
+use crate::series::names::{JOB, JOB_DESIRED, PROXY_CONNECTIONS, PROXY_REQUESTS, UP};
 use crate::series::promql::{QueryResult, QuerySteps};
+use crate::series::{SeriesSelection, job_label};
+use crate::silent::{job_of, lost_reporters, selections_of};
 use crate::state::State;
 use crate::{MetricsQueryError, MetricsReader, MetricsStore};
 
@@ -32,9 +37,11 @@ const FORECAST_INTERVAL: Duration = Duration::from_secs(60);
 const FORECAST_TTL: Duration = Duration::from_secs(900);
 /// Steps of the past that one query reads: a day.
 const SLICE_STEPS: i64 = 288;
+/// How long the series of a task whose metrics can't be read are missed.
+const UNREAD_MS: i64 = 3_600_000;
 
 /// A value, none for an empty result, or why the query failed.
-type QueryOutcome = Result<Option<f64>, String>;
+type QueryOutcome = Result<Option<Measured<f64>>, String>;
 
 /// The latest result for each job, with its time.
 #[derive(Default)]
@@ -85,7 +92,7 @@ impl SeriesInputs {
         latest.predicted.retain(|_, (at, _)| at.elapsed() < FORECAST_TTL);
         for (id, (_, _, outcome)) in &latest.queries {
             if let Ok(Some(value)) = outcome {
-                inputs.queries.insert(id.clone(), *value);
+                inputs.queries.insert(id.clone(), value.clone());
             }
         }
         inputs.predicted.extend(latest.predicted.iter().map(|(id, one)| (id.clone(), one.1)));
@@ -137,31 +144,42 @@ impl SeriesInputs {
     ) -> io::Result<ProjectName> {
         let mut reader = None;
         for (id, expr) in queries {
-            let steps = QuerySteps::once(self.now());
-            let found = self.evaluate(queue, &mut reader, &id, &expr, steps).await?;
-            let outcome = found.map(|mut all| all.pop_last().map(|(_, value)| value));
+            let now = self.now();
+            let found = self
+                .evaluate(queue, &mut reader, &id, &expr, (QuerySteps::once(now), Some(now)))
+                .await?;
+            let outcome = found
+                .map(|(mut all, gap)| all.pop_last().map(|(_, value)| Measured::new(value, gap)));
             self.latest().queries.insert(id, (Instant::now(), expr, outcome));
         }
         Ok(project)
     }
 
     /// Runs [`sums`] with a timeout. `kept` is the reader of the round, which skips the servers that
-    /// did not respond to an earlier query.
+    /// did not respond to an earlier query. With a time, also finds the [`gap`] at that time.
     async fn evaluate(
         &self,
         queue: &WorkQueue,
         kept: &mut Option<MetricsReader>,
         job: &JobId,
         expr: &str,
-        steps: QuerySteps,
-    ) -> io::Result<Result<BTreeMap<i64, f64>, String>> {
+        (steps, once): (QuerySteps, Option<i64>),
+    ) -> io::Result<Result<(BTreeMap<i64, f64>, Option<String>), String>> {
+        let state = self.consensus.views().borrow().state.clone();
         let (history, before) = (self.history.clone(), kept.take());
         let (job, expr) = (job.clone(), expr.to_owned());
         let work = queue.enter().await.run_async(move |cancellation| async move {
             let mut reader = before.unwrap_or_else(|| history.reader(cancellation.clone()));
             reader.series.renew_budget(cancellation);
-            let found = sums(&mut reader, &job, &expr, steps).await;
-            (reader, found.map_err(|error| error.to_string()))
+            let found = async {
+                let all = sums(&mut reader, &job, &expr, steps)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                let Some(at) = once else { return Ok((all, None)) };
+                Ok((all, gap(&mut reader, (&state, &job.project), &expr, at).await?))
+            };
+            let found = found.await;
+            (reader, found)
         });
         let Ok(done) = timeout(QUERY_TIMEOUT, work).await else {
             return Ok(Err(format!("timeout after {QUERY_TIMEOUT:?}; select fewer series")));
@@ -184,8 +202,9 @@ impl SeriesInputs {
                     let mut past =
                         before.remove(&key).filter(|past| past.end <= end).unwrap_or_default();
                     while let Some((steps, last)) = past.next_slice(end) {
-                        let found = self.evaluate(&queue, &mut reader, &id, &key.1, steps).await?;
-                        let Ok(found) = found else { break };
+                        let found =
+                            self.evaluate(&queue, &mut reader, &id, &key.1, (steps, None)).await?;
+                        let Ok((found, _)) = found else { break };
                         past.append(last, &found);
                     }
                     let fit = queue.enter().await.run(move |_| {
@@ -252,6 +271,45 @@ fn predictable(spec: &JobSpec) -> Vec<(String, f64)> {
     .into_iter()
     .filter_map(|(signal, expr, unit)| Some((expr, policy.target(signal)? * unit)))
     .collect()
+}
+
+/// What the last query of a reader lacks: servers, lost reporters, or tasks whose metrics can't be read.
+async fn gap(
+    reader: &mut MetricsReader,
+    (state, project): (&State, &ProjectName),
+    expr: &str,
+    at: i64,
+) -> Result<Option<String>, String> {
+    if let Some(gap) = reader.take_gaps().pop() {
+        return Ok(Some(gap));
+    }
+    let selections = selections_of(expr, at);
+    if let Some((_, gap)) =
+        lost_reporters(reader, (state, Some(project)), &selections).await?.pop_first()
+    {
+        return Ok(Some(gap));
+    }
+    let down = reader.at(&format!("{UP} == 0"), at).await.map_err(|error| error.to_string())?;
+    let down: BTreeSet<_> = down
+        .iter()
+        .filter_map(|(labels, _)| job_of(labels).zip(job_label::replica_of(labels)))
+        // One that does not run has nothing to report.
+        .filter(|(id, index)| {
+            state.live_in(id, *index).any(|one| one.status == AllocStatus::Running)
+        })
+        .map(|(id, _)| id)
+        .collect();
+    for selection in selections.into_iter().filter(|one| !down.is_empty() && one.name() != Some(UP))
+    {
+        let earlier =
+            SeriesSelection { from: at - UNREAD_MS, to: at, labels_only: true, ..selection };
+        let found = reader.read(earlier, Some(project.clone())).await?;
+        let own = found.labels().filter(|one| one.get(job_label::LABEL) != job_label::CONTAINERS);
+        if let Some(id) = own.filter_map(job_of).find(|id| down.contains(id)) {
+            return Ok(Some(format!("the metrics of a replica of {id} can't be read")));
+        }
+    }
+    Ok(None)
 }
 
 /// The sum of a query's series at each time.

@@ -8,15 +8,16 @@ use futures::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::query;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::env::work::WorkQueue;
 use crate::limits::PROXY_REPORT_MS;
 use crate::model::checks::bool_comparison;
 use crate::model::deployment::Deployment;
-use crate::model::name::{JobId, ProjectName};
-use crate::planner::analysis::{decide, due_query};
-use crate::series::promql::{QueryResult, QuerySteps};
+use crate::model::measured::Measured;
+use crate::model::name::JobId;
+use crate::planner::analysis::{CheckInputs, decide, due_query};
 use crate::state::{Command, Event, Request, State};
 use crate::{MetricsStore, ProxyReports};
 
@@ -25,7 +26,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A server that has just started has a report of every proxy after this time.
 const WARM_UP: Duration = Duration::from_millis(PROXY_REPORT_MS + 1000);
 
-type QueryTask = AbortOnDropHandle<Result<Vec<f64>, String>>;
+type QueryTask = AbortOnDropHandle<Measured<Vec<f64>>>;
 
 /// Takes deployments through their steps.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ pub struct CheckController {
 }
 
 fn in_steps(state: &State, id: &JobId) -> Option<Arc<Deployment>> {
-    state.latest_deployment(state.job(id)?).filter(|one| one.running_steps().is_some()).cloned()
+    state.latest_deployment(state.job(id)?).filter(|one| one.judged_steps().is_some()).cloned()
 }
 
 /// The jobs that have changed after an event; none if all may have.
@@ -79,23 +80,25 @@ impl Controller for CheckController {
                 let mut proposals = Vec::new();
                 for id in &jobs {
                     let Some(deployment) = in_steps(&state, id) else { continue };
-                    let Some(steps) = deployment.running_steps() else { continue };
+                    let Some(steps) = deployment.judged_steps() else { continue };
                     if steps.is_checking() && started.elapsed() < WARM_UP {
                         continue;
                     }
-                    // Proxies only report on exposed jobs.
-                    let is_exposed = state.job(id).is_some_and(|job| !job.spec().expose.is_empty());
-                    let expected = if is_exposed { self.proxies.all() } else { Vec::new() };
-                    let expected = expected.into_iter().map(|proxy| proxy.name).collect();
-                    let mut inputs = self.proxies.checks.inputs(id, steps.round, expected);
-                    if let Some(text) = due_query(steps, now) {
+                    let Some(job) = state.job(id) else { continue };
+                    let expected = self.proxies.expected(&state, job.spec());
+                    let versions = self.proxies.checks.sums(id, steps.round, expected);
+                    let mut inputs = CheckInputs { versions, query: None };
+                    if let Some(text) =
+                        deployment.running_steps().and_then(|own| due_query(own, now))
+                    {
                         let key = (deployment.id, steps.round);
-                        let task: QueryTask = earlier
-                            .remove(&key)
-                            .unwrap_or_else(|| self.start_query(queue.clone(), &id.project, text));
+                        let task: QueryTask = earlier.remove(&key).unwrap_or_else(|| {
+                            self.start_query(queue.clone(), (state.clone(), id.clone()), text)
+                        });
                         if task.is_finished() {
-                            inputs.query =
-                                Some(task.await.unwrap_or_else(|why| Err(why.to_string())));
+                            inputs.query = Some(
+                                task.await.unwrap_or_else(|why| Measured::Missing(why.to_string())),
+                            );
                         } else {
                             queries.insert(key, task);
                         }
@@ -118,27 +121,24 @@ impl Controller for CheckController {
 
 impl CheckController {
     /// Evaluates a query in the background, so that a slow one delays no other decision.
-    fn start_query(&self, queue: Arc<WorkQueue>, project: &ProjectName, text: &str) -> QueryTask {
-        let (history, project) = (self.history.clone(), project.clone());
-        let text = bool_comparison(text).unwrap_or_default();
+    fn start_query(
+        &self,
+        queue: Arc<WorkQueue>,
+        (state, id): (Arc<State>, JobId),
+        text: &str,
+    ) -> QueryTask {
+        let (history, text) = (self.history.clone(), bool_comparison(text).unwrap_or_default());
         let at = self.consensus.env().clock.now().0 as i64;
         let work = async move {
             let evaluation = queue.enter().await.run_async(move |cancellation| async move {
-                let mut reader = history.reader(cancellation);
-                reader.projects = Some([project].into());
-                let result = reader.evaluate(&text, (QuerySteps::once(at), Some(at))).await;
-                let values: Vec<f64> = match result {
-                    Ok(QueryResult::Vector(series)) => series.iter().map(|one| one.2).collect(),
-                    Ok(QueryResult::Scalar(values)) => values.iter().map(|one| one.1).collect(),
-                    Ok(_) => Vec::new(),
-                    Err(error) => return Err(error.to_string()),
-                };
-                reader.gaps.pop().map_or(Ok(values), Err)
+                query::evaluate(&mut history.reader(cancellation), (&state, &id), &text, at).await
             });
             evaluation.await.unwrap_or_else(|error| Err(error.to_string()))
         };
         AbortOnDropHandle::new(tokio::spawn(async move {
-            timeout(QUERY_TIMEOUT, work).await.unwrap_or_else(|_| Err("timed out".to_owned()))
+            let found =
+                timeout(QUERY_TIMEOUT, work).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+            found.unwrap_or_else(Measured::Missing)
         }))
     }
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::limits::PROXIES_MAX;
-use crate::model::checks::ProxyCheckCounts;
+use crate::model::checks::{AttemptCounts, ProxyCheckCounts};
+use crate::model::measured::Measured;
 use crate::model::name::JobId;
-use crate::planner::analysis::CheckInputs;
 
 /// Older counts are incomplete.
 const FRESH: Duration = Duration::from_secs(4);
@@ -35,30 +35,40 @@ impl CheckCountStore {
         }
     }
 
-    /// The sums for a check. `expected` are the proxies that are up.
-    pub(super) fn inputs(&self, id: &JobId, round: u64, mut expected: Vec<String>) -> CheckInputs {
+    /// The sums for a check. `expected` are the proxies that may have traffic.
+    pub(super) fn sums(
+        &self,
+        id: &JobId,
+        round: u64,
+        mut expected: Vec<String>,
+    ) -> Measured<[AttemptCounts; 2]> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut inputs = CheckInputs::default();
+        let mut sums = <[AttemptCounts; 2]>::default();
         let is_own = |one: &&ProxyCheckCounts| {
             one.round == round && one.project == id.project.as_str() && one.job == id.name.as_str()
         };
         for (proxy, (at, checks)) in all.iter() {
             let Some(own) = checks.iter().find(is_own) else { continue };
-            for (sum, counts) in inputs.versions.iter_mut().zip(&own.versions) {
+            for (sum, counts) in sums.iter_mut().zip(&own.versions) {
                 sum.merge(counts);
             }
             if at.elapsed() < FRESH {
                 expected.retain(|name| name != proxy);
             }
         }
-        CheckInputs { missing_proxy: expected.pop(), ..inputs }
+        let gap = expected.pop().map(|name| {
+            format!(
+                "proxy {name} reports no counts; check its connection and release, or if it is \
+                 gone, run: orch proxy rm {name}"
+            )
+        });
+        Measured::new(sums, gap)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::checks::AttemptCounts;
 
     #[test]
     fn each_proxy_counts_once_and_only_for_its_round() {
@@ -69,11 +79,8 @@ mod tests {
             store.put(proxy.into(), vec![ProxyCheckCounts { project, job, round, versions }]);
         }
         for (proxy, is_missing) in [("a", false), ("c", true), ("older", true)] {
-            let inputs = store.inputs(&"shop/web".parse().unwrap(), 7, vec![proxy.into()]);
-            assert_eq!(
-                (inputs.versions[1].errors, inputs.missing_proxy.is_some()),
-                (12, is_missing)
-            );
+            let sums = store.sums(&"shop/web".parse().unwrap(), 7, vec![proxy.into()]);
+            assert_eq!((sums.known().unwrap()[1].errors, sums.gap().is_some()), (12, is_missing));
         }
     }
 }

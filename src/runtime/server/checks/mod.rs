@@ -2,6 +2,7 @@
 
 mod controller;
 mod counts;
+mod query;
 
 pub use self::controller::CheckController;
 pub(crate) use self::counts::CheckCountStore;

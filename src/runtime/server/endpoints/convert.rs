@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::SERVICES_BYTES;
-use crate::model::deployment::DeploymentStatus;
 use crate::model::expose::ExposeSpec;
-use crate::model::job::{Protocol, UpdateStrategy};
+use crate::model::job::Protocol;
 use crate::model::name::{AllocId, JobId, PortName};
 use crate::model::node::NodeState;
 use crate::rpc;
 use crate::rpc::v1;
+use crate::state::format::FOURTH;
 use crate::state::{Event, Job, State};
 
 /// The approximate size of a replica in a message, in bytes.
@@ -118,7 +118,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         };
         replicas.iter_mut().for_each(|replica| replica.canary = runs(replica.alloc));
     }
-    let steps = state.latest_deployment(job).and_then(|latest| latest.running_steps());
+    let steps = state.latest_deployment(job).and_then(|latest| latest.judged_steps());
     let check_round = steps.filter(|steps| steps.is_checking()).map_or(0, |steps| steps.round);
     let canary_share = canaries.map_or(0, |(_, share)| u32::from(share));
     let [exposed, restricted] = rpc::pack_exposed(&expose(state, id, job));
@@ -151,20 +151,18 @@ fn expose(state: &State, id: &JobId, job: &Job) -> BTreeMap<PortName, ExposeSpec
 /// The version that runs as canaries, and their share of the requests in thousandths: until they
 /// are promoted, or gone after a failure.
 fn canaries(state: &State, job: &Job) -> Option<(u64, u16)> {
-    let latest = state.latest_deployment(job)?;
-    let taken_back = latest.reverts.and_then(|failed| state.deployment(failed));
-    let own = taken_back.unwrap_or(latest);
-    let is_new = own.from.is_some_and(|from| !job.runs_alike(from, own.version));
-    if !is_new || own.promoted_at.is_some() || own.status == DeploymentStatus::Successful {
-        return None;
-    }
-    if let Some(steps) = &own.steps {
+    let own = state.canary_deployment(job)?;
+    let share = match &own.steps {
+        Some(steps) if own.active() => steps.share().unwrap_or(0),
         // After a failure, a canary is only left as an endpoint if its old allocation is not ready.
-        return Some((own.version, if own.active() { steps.share().unwrap_or(0) } else { 1 }));
-    }
-    let update = &job.spec_of(own.version).update;
-    let share = update.traffic.filter(|_| matches!(update.strategy, UpdateStrategy::Canary { .. }));
-    Some((own.version, share?))
+        Some(_) => 1,
+        None => job.spec_of(own.version).update.traffic?,
+    };
+    // While canaries are missing, each one gets no more than a replica does.
+    let ready = state.available_now(&own.job, job);
+    let is_short = own.active() && state.format() >= FOURTH && ready < state.set_size(job);
+    let fair = (1000 * ready).div_ceil(job.replicas().max(1)).clamp(1, 1000) as u16;
+    Some((own.version, if is_short { share.min(fair) } else { share }))
 }
 
 /// The ports of all versions that run.

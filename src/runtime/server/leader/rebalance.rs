@@ -1,19 +1,23 @@
 //! Rebalances replicas periodically, if `rebalance_every` is set.
 
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::handle::Inner;
 use crate::limits::REBALANCE_MOVES_EACH_TIME;
 use crate::model::allocation::StopReason;
+use crate::model::node::NodeState;
 use crate::model::time::Millis;
 use crate::planner::rebalance::{MoveProposal, propose};
 use crate::state::{Command, Request, State};
 
 /// Proposes a few moves at each interval.
 pub(crate) struct Rebalancer {
-    pub(crate) consensus: Consensus,
+    pub(crate) inner: Arc<Inner>,
     pub(crate) interval: Millis,
 }
 
@@ -25,9 +29,26 @@ impl Controller for Rebalancer {
         Box::pin(async move {
             loop {
                 sleep(self.interval.as_duration()).await;
-                rebalance_once(&self.consensus, context).await;
+                match self.gap() {
+                    Some(gap) => tracing::info!("not rebalancing: {gap}"),
+                    None => rebalance_once(&self.inner.consensus, context).await,
+                }
             }
         })
+    }
+}
+
+impl Rebalancer {
+    /// What is unknown. Replicas of a suspect node still count as ready, and a lost proxy would not
+    /// learn where replicas have gone.
+    fn gap(&self) -> Option<String> {
+        let (state, usage) =
+            (self.inner.consensus.views().borrow().state.clone(), self.inner.local_usage(None));
+        let mut ready = state.nodes().filter(|node| node.state == NodeState::Ready);
+        let suspect = ready
+            .find(|node| usage.nodes.get(&node.name).is_none_or(|info| usage.is_suspect(info)));
+        let suspect = suspect.map(|node| format!("node {} is suspect", node.name));
+        suspect.or_else(|| Some(state.proxies().lost().next()?.gap()))
     }
 }
 

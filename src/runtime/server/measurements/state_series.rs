@@ -5,19 +5,22 @@ use std::sync::Arc;
 
 use super::{budget_series, topic_series};
 use crate::limits::SERIES_ALLOCATIONS_MAX;
-use crate::model::allocation::{Allocation, Desired};
+use crate::model::allocation::{Allocation, Desired, TaskPhase};
+use crate::model::autoscale::ScalingLimit;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
+use crate::model::node::NodeState;
 use crate::model::resources::Resources;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::desired_replicas;
 use crate::series::names::{
-    ALLOCATION, INSTANCE, JOB, JOB_DESIRED, JOB_LAST_SUCCESS, JOB_OOM_KILLS, JOB_READY,
-    JOB_RESTARTS, JOB_RUN_SECONDS, JOB_RUNS, JOB_RUNS_CREATED, JOB_STEP_SECONDS, JOB_STEPS, NAME,
-    NODE, PROJECT, REPLICA, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY,
+    ALLOCATION, INSTANCE, JOB, JOB_DESIRED, JOB_INCONCLUSIVE, JOB_LAST_SUCCESS, JOB_OOM_KILLS,
+    JOB_READY, JOB_RESTARTS, JOB_RUN_SECONDS, JOB_RUNS, JOB_RUNS_CREATED, JOB_STEP_SECONDS,
+    JOB_STEPS, JOB_UNMEASURED, NAME, NODE, PROJECT, REPLICA, RESERVED_CPU, RESERVED_GPUS,
+    RESERVED_MEMORY, UP,
 };
-use crate::series::{GRID_MS, SampleBatch, SampleGroup};
+use crate::series::{GRID_MS, SampleBatch, SampleGroup, job_label};
 use crate::state::{Job, State};
 
 /// Allocations in one batch.
@@ -35,6 +38,7 @@ pub(super) fn sample(state: &State, at: i64, now: Timestamp) -> impl Iterator<It
     let mut groups = state
         .jobs()
         .filter_map(|(id, job)| progress_series(state, id, job))
+        .chain(state.jobs().flat_map(|(id, job)| down_series(state, id, job)))
         .chain(budget_series::of_projects(state, now))
         .chain(topic_series::groups(state, now))
         .peekable();
@@ -75,7 +79,72 @@ fn progress_series(state: &State, id: &JobId, job: &Job) -> Option<SampleGroup> 
         group.add(JOB_DESIRED, f64::from(desired_replicas(state, job)));
         group.add(JOB_READY, ready.len() as f64);
     }
+    if let Some(scaling) = &job.scaling {
+        group.add(
+            JOB_UNMEASURED,
+            f64::from(scaling.decision.limit == Some(ScalingLimit::NoMeasurements)),
+        );
+    }
+    if job.spec().update.steps.is_some() {
+        let paused = state.latest_deployment(job).and_then(|latest| latest.inconclusive_steps());
+        group.add(JOB_INCONCLUSIVE, f64::from(paused.is_some()));
+    }
     Some(group)
+}
+
+/// `up` of the tasks with `metrics` that should run and don't, with the labels that they last had.
+/// Agents only scrape tasks that run.
+fn down_series(state: &State, id: &JobId, job: &Job) -> Vec<SampleGroup> {
+    let is_watched = job.active()
+        && matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System)
+        && job.spec().tasks.iter().any(|task| task.options.metrics.is_some())
+        && state.inactive_block(&id.project).is_none();
+    if !is_watched || (job.spec().kind != JobKind::System && state.is_steady(id, job)) {
+        return Vec::new();
+    }
+    let mut last: BTreeMap<u32, Option<&Arc<Allocation>>> = BTreeMap::new();
+    if job.spec().kind != JobKind::System {
+        last.extend((0..job.replicas()).map(|index| (index, None)));
+    }
+    for alloc in state.allocs_of(id) {
+        let is_wanted = match job.spec().kind {
+            JobKind::System => {
+                alloc.desired == Desired::Run
+                    && state
+                        .node(&alloc.node)
+                        .is_some_and(|node| node.drain.is_none() && node.state != NodeState::Left)
+            }
+            _ => alloc.index < job.replicas(),
+        };
+        if is_wanted {
+            last.insert(alloc.index, Some(alloc));
+        } else {
+            last.remove(&alloc.index);
+        }
+    }
+    let mut groups = Vec::new();
+    for (index, alloc) in last {
+        for task in &alloc.map_or(job.spec(), |alloc| job.spec_of(alloc.version)).tasks {
+            let runs = |alloc: &Arc<Allocation>| {
+                alloc.disconnected_at.is_none()
+                    && alloc
+                        .tasks
+                        .get(&task.name)
+                        .is_some_and(|own| own.phase == TaskPhase::Running)
+            };
+            if task.options.metrics.is_none() || state.live_in(id, index).any(runs) {
+                continue;
+            }
+            let names = [id.project.as_str(), id.name.as_str(), task.name.as_str()];
+            let group =
+                job_label::task_group(names, index, task.image().map_or("", |image| image.0));
+            let mut group = job_label::own_metrics(group, task.options.metrics_job());
+            group.labels.extend(alloc.map(|alloc| (INSTANCE.to_owned(), alloc.node.to_string())));
+            group.add(UP, 0.0);
+            groups.push(group);
+        }
+    }
+    groups
 }
 
 fn add_runs(group: &mut SampleGroup, state: &State, id: &JobId) {

@@ -6,28 +6,37 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::destination::{empty_mail, open_destination};
-use super::payload;
+use super::destination::{empty_mail, expand, headers, open_destination};
+use super::payload::{self, Origin};
+use crate::alerts::LatestAnnotations;
+use crate::alerts::builtin::RECEIVER_FAILING;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::env::egress::{Mail, Url};
+use crate::env::egress::{EgressRequest, Mail, Url};
 use crate::limits::MESSAGE_BYTES_MAX;
+use crate::model::alert::builtin_id;
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::outbox::{self, Outbox, OutboxSender};
 use crate::secrets::vault::Vault;
+use crate::state::format::FOURTH;
 use crate::state::notifications::{
     DeliveryResult, Notification, NotificationChange, ReceiverQueue,
 };
 use crate::state::{Command, State};
+use crate::view::notification::ReceiverDestination;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// After so many polls an unchanged queue is grouped again, since a suppression may have ended.
 const POLLS_PER_GROUPING: usize = 10;
 const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
+/// Slack allows a message a second.
+const SLACK_INTERVAL: Duration = Duration::from_secs(1);
+/// Heartbeats stop if no receiver has got `ReceiverFailing` within this time.
+const UNREPORTED_TIMEOUT: Millis = Millis::from_secs(60);
 
 /// Delivers the queues of all receivers.
 #[derive(Debug)]
-pub struct Notifier(pub Vault);
+pub struct Notifier(pub Vault, pub LatestAnnotations);
 
 impl Controller for Notifier {
     const NAME: &'static str = "notifications";
@@ -35,7 +44,11 @@ impl Controller for Notifier {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            outbox::run(&NotificationCalls::new(&self.0), self.0.consensus(), context).await
+            let calls = NotificationCalls {
+                annotations: self.1.clone(),
+                ..NotificationCalls::new(&self.0)
+            };
+            outbox::run(&calls, self.0.consensus(), context).await
         })
     }
 }
@@ -43,56 +56,98 @@ impl Controller for Notifier {
 /// Sends the alert `TestAlert` from this server, once.
 ///
 /// # Errors
-/// Why it was not delivered.
+/// Why it was not delivered, or not to all recipients.
 pub async fn send_test(vault: &Vault, receiver: &Receiver) -> DeliveryResult {
     let summary = format!("a test of receiver {}; no action is needed", receiver.id);
     let test = Notification::synthetic("TestAlert", &summary, vault.consensus().state_time());
-    NotificationCalls::new(vault).send(receiver, &test).await
+    let refused = NotificationCalls::new(vault).send(receiver, &test).await?;
+    refused.map_or(Ok(Vec::new()), Err)
 }
 
 pub(super) struct NotificationCalls {
     vault: Vault,
     sender: OutboxSender,
+    annotations: LatestAnnotations,
 }
 
 impl NotificationCalls {
     pub(super) fn new(vault: &Vault) -> Self {
-        Self { vault: vault.clone(), sender: OutboxSender::new(vault.consensus()) }
+        Self {
+            vault: vault.clone(),
+            sender: OutboxSender::new(vault.consensus()),
+            annotations: LatestAnnotations::default(),
+        }
     }
 
     fn state(&self) -> Arc<State> {
         self.vault.consensus().views().borrow().state.clone()
     }
 
-    /// One attempt.
+    fn origin(&self, to: &ReceiverDestination) -> Origin {
+        let state = self.state();
+        let scheme = if state.access().signer().is_some() { "https" } else { "http" };
+        let console = match to.console_url.trim_end_matches('/') {
+            "" => format!("{scheme}://{}", self.vault.consensus().me().api_addr),
+            given => given.to_owned(),
+        };
+        Origin { cluster_id: state.cluster_id(), console }
+    }
+
+    /// One attempt. Returns the recipients of a mail that have refused it while others have not.
     pub(super) async fn send(
         &self,
         receiver: &Receiver,
         notification: &Notification,
-    ) -> DeliveryResult {
-        let to = open_destination(&self.vault, receiver).await?;
-        let (sender, is_local) = (&self.sender, receiver.local);
-        let sent = if receiver.kind == ReceiverKind::Email {
-            let (subject, text) = (payload::title(notification), payload::text(notification));
-            let mail = Mail { subject, text, ..empty_mail(&to)? };
-            sender.mail(mail, is_local).await
-        } else {
-            let now = self.vault.consensus().env().clock.now();
-            let (url, body) = match receiver.kind {
-                ReceiverKind::Alertmanager => {
-                    (alerts_url(to.url), payload::alertmanager(receiver, notification, now))
-                }
-                ReceiverKind::Slack => (to.url, payload::slack(notification)),
-                _ => (to.url, payload::webhook(receiver, notification)),
-            };
-            sender.post(&url, is_local, body.to_string()).await.map(drop)
-        };
-        sent.map(|()| notification.receipt()).map_err(|error| {
-            let mut text = error.to_string();
+    ) -> Result<Option<String>, String> {
+        let shortened = |mut text: String| {
             text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
             text
-        })
+        };
+        let to = open_destination(&self.vault, receiver).await?;
+        let (origin, is_local) = (&self.origin(&to), receiver.local);
+        if receiver.kind == ReceiverKind::Email {
+            let (subject, text) =
+                (payload::title(notification), payload::text(origin, notification));
+            let sent = self.sender.mail(Mail { subject, text, ..empty_mail(&to)? }, is_local).await;
+            let refused = sent.map_err(|error| shortened(error.to_string()))?;
+            return Ok((!refused.is_empty()).then(|| shortened(refused.join("; "))));
+        }
+        // An incident stays open while one of its alerts is only suppressed.
+        let has_incidents = receiver.kind == ReceiverKind::PagerDuty || !to.resolve_url.is_empty();
+        let is_firing = notification.is_firing || (has_incidents && notification.has_suppressed);
+        let notification = &Notification { is_firing, ..notification.clone() };
+        let data = payload::template_data(origin, receiver, notification);
+        let (url, body) = expand(&to, &data).map_err(shortened)?;
+        let now = self.vault.consensus().env().clock.now();
+        let (url, json) = match receiver.kind {
+            ReceiverKind::Alertmanager => {
+                (alerts_url(url), payload::alertmanager(origin, receiver, notification, now))
+            }
+            ReceiverKind::Slack => (url, payload::slack(origin, notification)),
+            ReceiverKind::PagerDuty => {
+                (url, payload::pagerduty(origin, receiver, notification, &to.routing_key))
+            }
+            _ => (url, payload::webhook(origin, receiver, notification)),
+        };
+        let mut request = EgressRequest::post(url)
+            .body("application/json", body.unwrap_or_else(|| json.to_string()));
+        request.headers.extend(headers(&to)?);
+        let sent = self.sender.send(&pause_key(&to), is_local, request).await;
+        if receiver.kind == ReceiverKind::Slack {
+            self.sender.pause(&pause_key(&to), SLACK_INTERVAL);
+        }
+        sent.map(|_| None).map_err(|error| shortened(error.to_string()))
     }
+
+    /// How long a receiver has asked to get nothing.
+    async fn paused_for(&self, receiver: &Receiver) -> Option<Duration> {
+        self.sender.paused_for(&pause_key(&open_destination(&self.vault, receiver).await.ok()?))
+    }
+}
+
+/// Receivers share a pause only with the same credentials, so that none can delay another project's.
+fn pause_key(to: &ReceiverDestination) -> String {
+    format!("{} {} {:?}", to.url, to.routing_key, to.headers)
 }
 
 /// Appends the path of Alertmanager's API, unless it is there.
@@ -106,10 +161,29 @@ fn alerts_url(base: String) -> String {
 
 /// See [`ReceiverQueue::due`].
 fn due(state: &State, queue: &ReceiverQueue, now: Timestamp) -> Result<Notification, Timestamp> {
-    queue.due(
-        &|alert| queue.receiver.is_suppressed(alert, state.suppression(alert, now).as_ref()),
-        now,
-    )
+    if queue.receiver.kind == ReceiverKind::Heartbeat && has_unreported_failure(state, queue, now) {
+        return Err(Timestamp(u64::MAX));
+    }
+    queue.due(&|alert| state.is_suppressed(queue, alert, now), now)
+}
+
+/// Whether a receiver of a heartbeat's owner fails, and no other has been told. Then the missing
+/// heartbeat is the only way to reach somebody.
+fn has_unreported_failure(state: &State, heartbeat: &ReceiverQueue, now: Timestamp) -> bool {
+    let owner = heartbeat.receiver.id.project.as_ref();
+    let queues = || state.notifications().queues();
+    let rule = builtin_id(RECEIVER_FAILING);
+    state.alerts().active_in(owner).into_iter().filter(|alert| alert.rule == rule).any(|alert| {
+        let is_heartbeat = |one: &Arc<ReceiverQueue>| {
+            let Receiver { id, kind, .. } = &*one.receiver;
+            *kind == ReceiverKind::Heartbeat
+                && id.project.as_ref() == owner
+                && id.name.as_str() == alert.label("receiver")
+        };
+        alert.firing_since.is_some_and(|since| now.since(since) >= UNREPORTED_TIMEOUT)
+            && state.suppression(alert, now).is_none()
+            && !queues().any(|one| one.has_delivered(&alert.id) || is_heartbeat(one))
+    })
 }
 
 impl Outbox for NotificationCalls {
@@ -129,11 +203,15 @@ impl Outbox for NotificationCalls {
 
     async fn call(&self, id: &ReceiverId, _: ()) -> Option<Command> {
         let consensus = self.vault.consensus();
-        let (queue, notification) = loop {
+        let (queue, mut notification) = loop {
             let state = self.state();
             let queue = state.notifications().queue(id).filter(|queue| !queue.is_idle())?.clone();
             let due_at = match due(&state, &queue, consensus.state_time()) {
-                Ok(notification) => break (queue, notification),
+                // It waits here, so that it sends what is current afterwards.
+                Ok(notification) => match self.paused_for(&queue.receiver).await {
+                    Some(left) => consensus.state_time() + Millis(left.as_millis() as u64),
+                    None => break (queue, notification),
+                },
                 Err(at) => at,
             };
             drop(state);
@@ -145,10 +223,18 @@ impl Outbox for NotificationCalls {
                 }
             }
         };
-        let result = self.send(&queue.receiver, &notification).await;
-        if let (Err(error), 0) = (&result, queue.status.failures) {
-            tracing::warn!(receiver = %id, "can't deliver a notification; retrying: {error}");
+        notification.alerts.iter_mut().for_each(|one| self.annotations.apply(&mut one.alert));
+        let sent = self.send(&queue.receiver, &notification).await;
+        let (id, version, receipt) = (id.clone(), queue.status.version, notification.receipt());
+        if let (Err(error) | Ok(Some(error)), 0) = (&sent, queue.status.failures) {
+            tracing::warn!(receiver = %id, "can't deliver a notification: {error}");
         }
-        Some(NotificationChange::Record(id.clone(), queue.status.version, result).into())
+        let change = match sent {
+            Ok(Some(refused)) if self.state().format() >= FOURTH => {
+                NotificationChange::RecordPartial(id, version, receipt, refused)
+            }
+            other => NotificationChange::Record(id, version, other.map(|_| receipt)),
+        };
+        Some(change.into())
     }
 }

@@ -1,35 +1,158 @@
 //! Checks and opens the destinations of receivers. They are credentials, so no error repeats one.
 
+use super::payload::{Origin, template_data};
+use crate::alerts::template::Template;
+use crate::env::egress::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use crate::env::egress::{Loopback, Mail, MailEncryption, Url, is_forbidden, is_mail_address};
 use crate::model::notification::{Receiver, ReceiverKind};
+use crate::model::time::Timestamp;
 use crate::model::url::names_loopback;
 use crate::model::workflow::WebhookTarget;
 use crate::secrets::vault::Vault;
+use crate::state::notifications::Notification;
 use crate::view::notification::ReceiverDestination;
 
-/// Returns its type, and whether it names a loopback address.
+const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
+/// They would change where a request goes, or where it ends.
+const FIXED_HEADERS: [&str; 4] = ["host", "content-length", "transfer-encoding", "connection"];
+
+/// The type of a destination.
+///
+/// # Errors
+/// It is not known.
+pub fn destination_kind(to: &ReceiverDestination) -> Result<ReceiverKind, &'static str> {
+    let kind = ReceiverKind::ALL.into_iter().find(|kind| kind.as_str() == to.kind);
+    kind.ok_or("type must be webhook, pagerduty, slack, email, alertmanager or heartbeat")
+}
+
+/// Whether servers of release 0.3.0 can't open it.
+pub fn needs_format_4(to: &ReceiverDestination) -> bool {
+    let texts = [&to.routing_key, &to.template, &to.resolve_url, &to.console_url];
+    !to.headers.is_empty() || texts.iter().any(|text| !text.is_empty())
+}
+
+/// Returns whether it names a loopback address.
 ///
 /// # Errors
 /// The field that is not valid.
-pub fn check_destination(to: &ReceiverDestination) -> Result<(ReceiverKind, bool), &'static str> {
-    let kind = ReceiverKind::ALL.into_iter().find(|kind| kind.as_str() == to.kind);
-    let kind = kind.ok_or("type must be webhook, slack, email, alertmanager or heartbeat")?;
-    let only_url =
-        ReceiverDestination { kind: to.kind.clone(), url: to.url.clone(), ..Default::default() };
-    let url = if kind == ReceiverKind::Email {
+pub fn check_destination(to: &ReceiverDestination, receiver: &Receiver) -> Result<bool, String> {
+    let kind = receiver.kind;
+    let mail = [&to.smtp, &to.smtp_from, &to.smtp_tls, &to.smtp_user, &to.smtp_password];
+    if kind != ReceiverKind::Email
+        && (!to.email.is_empty() || mail.iter().any(|one| !one.is_empty()))
+    {
+        return Err("email and smtp settings need the type email; remove them".into());
+    }
+    for (field, is_set, applies) in [
+        ("routing_key", !to.routing_key.is_empty(), kind == ReceiverKind::PagerDuty),
+        ("headers", !to.headers.is_empty(), kind != ReceiverKind::Email),
+        ("template", !to.template.is_empty(), kind == ReceiverKind::Webhook),
+        ("resolve_url", !to.resolve_url.is_empty(), kind == ReceiverKind::Webhook),
+    ] {
+        if is_set && !applies {
+            return Err(format!("{field} has no effect with {}; remove it", kind.as_str()));
+        }
+    }
+    let is_key = !to.routing_key.is_empty() && to.routing_key.chars().all(|c| c.is_ascii_graphic());
+    if kind == ReceiverKind::PagerDuty && !is_key {
+        return Err("routing_key is not valid; use the key of an Events API v2 integration".into());
+    }
+    if !to.console_url.is_empty() && !is_address(&to.console_url) {
+        return Err(
+            "console_url is not a valid address; use for example https://orch.example".into()
+        );
+    }
+    let mut urls = Vec::new();
+    if kind == ReceiverKind::Email {
         empty_mail(to)?;
-        smtp_url(to)
-    } else if *to != only_url {
-        return Err("email and smtp settings need the type email; remove them");
-    } else if WebhookTarget::is_address(&to.url) && Url::parse(&to.url).is_ok() {
-        to.url.clone()
+        urls.push(smtp_url(to));
     } else {
+        let is_json =
+            headers(to)?.get(CONTENT_TYPE).is_none_or(|one| one.as_bytes().ends_with(b"json"));
+        // With what a template has to escape.
+        let mut example = Notification::synthetic("Example", "a \"b\"\n\\c", Timestamp(0));
+        for (field, is_firing) in [("url", true), ("resolve_url", false)] {
+            example.is_firing = is_firing;
+            let origin = Origin { cluster_id: 0, console: "https://orch.example".to_owned() };
+            let (url, body) = expand(to, &template_data(&origin, receiver, &example))?;
+            if !is_address(&url) {
+                return Err(format!(
+                    "{field} is not a valid address; use for example https://chat.example/hook"
+                ));
+            }
+            let parsed = body
+                .filter(|_| is_json)
+                .map(|body| serde_json::from_str::<serde_json::Value>(&body));
+            if let Some(Err(error)) = parsed {
+                return Err(format!(
+                    "template does not produce JSON ({error}); write texts as {{{{ toJson .Title }}}}, \
+                     or set the header Content-Type"
+                ));
+            }
+            urls.push(url);
+        }
+    }
+    Ok(urls.iter().try_fold(false, |any, url| check_host(url).map(|is| any || is))?)
+}
+
+/// Like [`check_destination`], for the address of any webhook.
+///
+/// # Errors
+/// It is not valid.
+pub fn check_url(url: &str) -> Result<bool, &'static str> {
+    if !is_address(url) {
         return Err("url is not a valid address; use for example https://chat.example/hook");
-    };
-    if is_forbidden(&url, Loopback::Allowed) {
+    }
+    check_host(url)
+}
+
+fn is_address(url: &str) -> bool {
+    WebhookTarget::is_address(url) && Url::parse(url).is_ok()
+}
+
+fn check_host(url: &str) -> Result<bool, &'static str> {
+    if is_forbidden(url, Loopback::Allowed) {
         return Err("the address is link-local, multicast or unspecified; use another one");
     }
-    Ok((kind, names_loopback(&url)))
+    Ok(names_loopback(url))
+}
+
+/// The URL for a message, and its body if there is a template.
+pub(super) fn expand(
+    to: &ReceiverDestination,
+    data: &serde_json::Value,
+) -> Result<(String, Option<String>), String> {
+    let expanded = |field: &str, text: &str| {
+        let found = Template::parse(text).and_then(|template| template.expand_message(data));
+        // The error of a URL could repeat a part of it.
+        found.map_err(|why| match field {
+            "template" => format!("template: {why}"),
+            _ => format!("{field} is not a valid template; use for example {{{{ .GroupID }}}}"),
+        })
+    };
+    let url = if data["status"] == "resolved" && !to.resolve_url.is_empty() {
+        expanded("resolve_url", &to.resolve_url)?
+    } else if to.url.is_empty() && to.kind == ReceiverKind::PagerDuty.as_str() {
+        PAGERDUTY_URL.to_owned()
+    } else {
+        to.url.clone()
+    };
+    let body = (!to.template.is_empty()).then(|| expanded("template", &to.template));
+    Ok((url, body.transpose()?))
+}
+
+pub(super) fn headers(to: &ReceiverDestination) -> Result<HeaderMap, &'static str> {
+    let mut all = HeaderMap::new();
+    for (name, value) in &to.headers {
+        let name =
+            HeaderName::try_from(name).ok().filter(|name| !FIXED_HEADERS.contains(&name.as_str()));
+        let (name, mut value) = name.zip(HeaderValue::try_from(value).ok()).ok_or(
+            "headers has a name or value that can't be sent; use for example Authorization: Bearer KEY",
+        )?;
+        value.set_sensitive(true);
+        all.insert(name, value);
+    }
+    Ok(all)
 }
 
 fn smtp_url(to: &ReceiverDestination) -> String {

@@ -7,5 +7,7 @@ mod no_leader;
 mod payload;
 
 pub use self::delivery::{Notifier, send_test};
-pub use self::destination::{check_destination, open_destination};
+pub use self::destination::{
+    check_destination, check_url, destination_kind, needs_format_4, open_destination,
+};
 pub use self::no_leader::NoLeaderAlarm;

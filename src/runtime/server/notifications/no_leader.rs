@@ -108,7 +108,7 @@ async fn send(
     notification: Notification,
 ) -> (ReceiverId, DeliveryResult) {
     let id = queue.receiver.id.clone();
-    let result = calls.send(&queue.receiver, &notification).await;
+    let result = calls.send(&queue.receiver, &notification).await.map(|_| notification.receipt());
     if let (Err(error), 0) = (&result, queue.status.failures) {
         tracing::warn!(receiver = %id, "can't deliver NoLeader; retrying: {error}");
     }

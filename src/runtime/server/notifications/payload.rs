@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::model::alert::{Alert, LabelSet};
+use crate::model::alert::{Alert, JOB_LABEL, LabelSet, SEVERITY, fingerprint};
+use crate::model::name::JobName;
 use crate::model::notification::{Receiver, format_labels};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::notifications::{Notification, NotifiedAlert};
@@ -12,6 +13,39 @@ const NO_END: &str = "0001-01-01T00:00:00Z";
 /// Slack cuts longer messages.
 const SLACK_TEXT_BYTES: usize = 30_000;
 const TITLE_BYTES: usize = 200;
+/// Of `.Text` in templates, and for PagerDuty: Opsgenie takes 15,000 characters.
+const DETAILS_BYTES: usize = 12_000;
+const SUMMARY_BYTES: usize = 1000;
+
+/// Where a notification comes from.
+pub(super) struct Origin {
+    pub(super) cluster_id: u64,
+    /// The console's address, without a slash at its end.
+    pub(super) console: String,
+}
+
+impl Origin {
+    fn alerts_page(&self) -> String {
+        format!("{}/ui/alerts", self.console)
+    }
+
+    /// The page of an alert's job, or else that of all alerts.
+    fn page_of(&self, alert: &Alert) -> String {
+        match (&alert.id.project, alert.label(JOB_LABEL).parse::<JobName>()) {
+            (Some(project), Ok(job)) => format!("{}/ui/jobs/{project}/{job}", self.console),
+            _ => self.alerts_page(),
+        }
+    }
+
+    /// The same for all notifications about a group, so that a pager keeps one incident.
+    fn group_id(&self, receiver: &Receiver, notification: &Notification) -> String {
+        let owner = [("receiver".to_owned(), receiver.id.to_string())].into();
+        format!(
+            "orch-{:016x}",
+            fingerprint(fingerprint(self.cluster_id, &owner), &notification.group)
+        )
+    }
+}
 
 fn status(is_firing: bool) -> &'static str {
     if is_firing { "firing" } else { "resolved" }
@@ -35,11 +69,12 @@ fn common(notification: &Notification, of: fn(&Alert) -> LabelSet) -> LabelSet {
     shared.unwrap_or_default()
 }
 
-fn alert_json(one: &NotifiedAlert, end: Option<Timestamp>) -> Value {
+fn alert_json(origin: &Origin, one: &NotifiedAlert, end: Option<Timestamp>) -> Value {
     let start = one.alert.firing_since.unwrap_or(one.alert.active_since);
     json!({
         "labels": labels(&one.alert),
         "annotations": one.alert.annotations,
+        "generatorURL": origin.page_of(&one.alert),
         // Cluster time may have been set back, and Alertmanager refuses an end before the start.
         "startsAt": start.min(end.unwrap_or(start)).to_rfc3339(),
         "endsAt": end.map_or_else(|| NO_END.to_owned(), Timestamp::to_rfc3339),
@@ -47,11 +82,10 @@ fn alert_json(one: &NotifiedAlert, end: Option<Timestamp>) -> Value {
 }
 
 /// Version 4 of Alertmanager's webhook message.
-pub(super) fn webhook(receiver: &Receiver, notification: &Notification) -> Value {
+pub(super) fn webhook(origin: &Origin, receiver: &Receiver, notification: &Notification) -> Value {
     let alerts = notification.alerts.iter().map(|one| {
-        let mut alert = alert_json(one, one.resolved_at);
+        let mut alert = alert_json(origin, one, one.resolved_at);
         alert["status"] = status(one.resolved_at.is_none()).into();
-        alert["generatorURL"] = "".into();
         alert["fingerprint"] = format!("{:016x}", one.alert.id.fingerprint).into();
         alert
     });
@@ -66,13 +100,61 @@ pub(super) fn webhook(receiver: &Receiver, notification: &Notification) -> Value
         "groupLabels": notification.group,
         "commonLabels": common(notification, labels),
         "commonAnnotations": common(notification, |alert| alert.annotations.clone()),
-        "externalURL": "",
+        "externalURL": origin.console,
         "alerts": alerts.collect::<Value>(),
+    })
+}
+
+/// What a template can use: that message, and its texts.
+pub(super) fn template_data(
+    origin: &Origin,
+    receiver: &Receiver,
+    notification: &Notification,
+) -> Value {
+    let mut data = webhook(origin, receiver, notification);
+    data["title"] = title(notification).into();
+    data["text"] = shortened(details(notification), DETAILS_BYTES).into();
+    data["link"] = origin.alerts_page().into();
+    data["groupID"] = origin.group_id(receiver, notification).into();
+    data
+}
+
+/// An event of PagerDuty's Events API v2: one incident for each group.
+pub(super) fn pagerduty(
+    origin: &Origin,
+    receiver: &Receiver,
+    notification: &Notification,
+    key: &str,
+) -> Value {
+    let action = if notification.is_firing { "trigger" } else { "resolve" };
+    let firing = || notification.alerts.iter().filter(|one| one.resolved_at.is_none());
+    let has = |names: &[&str]| firing().any(|one| names.contains(&one.alert.label(SEVERITY)));
+    let severity = match () {
+        () if has(&["page", "critical"]) => "critical",
+        () if has(&["error", ""]) => "error",
+        () if has(&["info", "none"]) && !has(&["warning"]) => "info",
+        () => "warning",
+    };
+    let first = firing().find_map(|one| one.alert.annotations.get("summary"));
+    let summary = title(notification) + &first.map(|text| format!(": {text}")).unwrap_or_default();
+    json!({
+        "routing_key": key,
+        "event_action": action,
+        "dedup_key": origin.group_id(receiver, notification),
+        "client": "orch",
+        "client_url": origin.alerts_page(),
+        "payload": {
+            "summary": shortened(summary, SUMMARY_BYTES),
+            "source": origin.console,
+            "severity": severity,
+            "custom_details": { "alerts": shortened(details(notification), DETAILS_BYTES) },
+        },
     })
 }
 
 /// The body of `POST /api/v2/alerts`. An alert expires there after four missed repetitions.
 pub(super) fn alertmanager(
+    origin: &Origin,
     receiver: &Receiver,
     notification: &Notification,
     now: Timestamp,
@@ -81,7 +163,7 @@ pub(super) fn alertmanager(
     notification
         .alerts
         .iter()
-        .map(|one| alert_json(one, one.resolved_at.or(Some(expiry))))
+        .map(|one| alert_json(origin, one, one.resolved_at.or(Some(expiry))))
         .collect()
 }
 
@@ -96,7 +178,12 @@ pub(super) fn title(notification: &Notification) -> String {
     shortened(title, TITLE_BYTES)
 }
 
-pub(super) fn text(notification: &Notification) -> String {
+/// With a link first, since a long text may be cut.
+pub(super) fn text(origin: &Origin, notification: &Notification) -> String {
+    format!("{}\n{}", origin.alerts_page(), details(notification))
+}
+
+fn details(notification: &Notification) -> String {
     let mut lines = Vec::new();
     for one in &notification.alerts {
         let mut labels = labels(&one.alert);
@@ -115,8 +202,8 @@ pub(super) fn text(notification: &Notification) -> String {
     lines.join("\n")
 }
 
-pub(super) fn slack(notification: &Notification) -> Value {
-    let text = format!("*{}*\n{}", title(notification), text(notification));
+pub(super) fn slack(origin: &Origin, notification: &Notification) -> Value {
+    let text = format!("*{}*\n{}", title(notification), text(origin, notification));
     // Otherwise a label could mention a whole channel.
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     json!({ "text": shortened(text, SLACK_TEXT_BYTES) })
@@ -138,6 +225,9 @@ mod tests {
     fn labels_add_no_header_and_no_mention() {
         let notification = Notification::synthetic("A\r\nBcc: x", "<!channel>", Timestamp(1));
         assert_eq!(title(&notification), "[FIRING:1] ABcc: x");
-        assert!(slack(&notification)["text"].as_str().unwrap().ends_with("&lt;!channel&gt;"));
+        let origin = Origin { cluster_id: 1, console: String::new() };
+        assert!(
+            slack(&origin, &notification)["text"].as_str().unwrap().ends_with("&lt;!channel&gt;")
+        );
     }
 }

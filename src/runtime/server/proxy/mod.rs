@@ -4,4 +4,5 @@ pub(crate) mod access_log;
 pub mod acme;
 pub(crate) mod certificates;
 mod password_files;
+pub(crate) mod reports;
 pub(crate) mod service;

@@ -1,25 +1,20 @@
 //! The gRPC service for proxies, apart from endpoints: serves certificates, signs for host names,
 //! stores each proxy's status report, and accepts the streams of access logs.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::access_log::{AccessLogQueries, AccessLogStreams};
+use super::access_log::AccessLogQueries;
 use super::certificates::{HostCertificates, Lists};
+use super::reports::ProxyReports;
 use crate::agents::validate;
 use crate::auth::members::GrpcCaller;
 use crate::auth::signer::Signer;
-use crate::checks::CheckCountStore;
 use crate::consensus::Consensus;
-use crate::limits::{
-    ACCESS_LOG_TIMEOUT_MS, PROXIES_MAX, PROXY_REPORT_BYTES_MAX, PROXY_REPORT_MS,
-    PUBLIC_KEY_BYTES_MAX,
-};
+use crate::limits::{ACCESS_LOG_TIMEOUT_MS, PROXY_REPORT_BYTES_MAX, PUBLIC_KEY_BYTES_MAX};
 use crate::model::expose::HostPattern;
 use crate::model::name::NodeName;
 use crate::model::proxy::ProxyStatus;
@@ -27,43 +22,6 @@ use crate::rpc;
 use crate::rpc::v1;
 use crate::rpc::v1::proxies_server::ProxiesServer;
 use crate::secrets::vault::Vault;
-
-/// Reports that a proxy may miss until its last one expires.
-const MISSED_REPORTS: u64 = 4;
-
-/// The recent reports of proxies. Clones share them.
-#[derive(Debug, Clone, Default)]
-pub struct ProxyReports {
-    latest: Arc<Mutex<BTreeMap<String, (Instant, ProxyStatus)>>>,
-    access_logs: AccessLogStreams,
-    pub(crate) checks: CheckCountStore,
-}
-
-impl ProxyReports {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, ProxyStatus)>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The latest report of each proxy, by name.
-    pub fn all(&self) -> Vec<ProxyStatus> {
-        let mut reports = self.lock();
-        let last = Duration::from_millis(MISSED_REPORTS * PROXY_REPORT_MS);
-        reports.retain(|_, (at, _)| at.elapsed() < last);
-        reports.values().map(|(_, report)| report.clone()).collect()
-    }
-
-    /// The proxies that have an access log.
-    pub fn access_logs(&self) -> &AccessLogStreams {
-        &self.access_logs
-    }
-
-    fn put(&self, report: ProxyStatus) {
-        let mut reports = self.lock();
-        if reports.len() < PROXIES_MAX || reports.contains_key(&report.name) {
-            reports.insert(report.name.clone(), (Instant::now(), report));
-        }
-    }
-}
 
 /// Implements `orch.v1.Proxies`.
 #[derive(Debug, Clone)]
@@ -138,7 +96,7 @@ impl v1::proxies_server::Proxies for ProxyService {
         let name = name.map_err(|error| Status::invalid_argument(error.to_string()))?;
         validate::own_node(caller.as_ref(), &name)?;
         let stop = self.certificates.stop.clone();
-        Ok(Response::new(self.reports.access_logs.connect(name.as_str(), pages, stop)))
+        Ok(Response::new(self.reports.access_logs().connect(name.as_str(), pages, stop)))
     }
 
     async fn certificates(
@@ -198,9 +156,9 @@ impl v1::proxies_server::Proxies for ProxyService {
         let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
         if access_log {
-            self.reports.access_logs.register(name.as_str(), None);
+            self.reports.access_logs().register(name.as_str(), None);
         }
-        self.reports.put(report);
+        self.reports.put(name, report);
         Ok(Response::new(v1::ProxyReportReply {}))
     }
 }

@@ -35,8 +35,10 @@ impl Controller for Webhooks {
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
             let consensus = self.0.consensus();
-            let calls =
-                WebhookCalls { vault: self.0.clone(), sender: OutboxSender::new(consensus) };
+            let calls = WebhookCalls {
+                vault: self.0.clone(),
+                sender: OutboxSender::limited(consensus, 32),
+            };
             outbox::run(&calls, consensus, context).await
         })
     }
@@ -48,7 +50,7 @@ struct WebhookCalls {
 }
 
 impl Outbox for WebhookCalls {
-    const CONCURRENCY: usize = 32;
+    const CONCURRENCY: usize = 4096;
     type Key = RunId;
     type Input = Arc<Run>;
 

@@ -85,6 +85,7 @@ pub fn of(command: &Command) -> Value {
         | Command::DropParts { .. }
         | Command::Continue
         | Command::RecordBackup
+        | Command::SetNodeFault { .. }
         | Command::ReserveLayer { .. }
         | Command::ReleaseLayer { .. } => Value::Null,
     })

@@ -35,6 +35,7 @@ impl AuditDetails for NotificationChange {
             Self::PutReceiver(receiver) => json!({
                 "project": receiver.id.project, "receiver": receiver.id.name,
                 "type": receiver.kind.as_str(), "matchers": receiver.matchers,
+                "filters": receiver.filters,
             }),
             Self::RemoveReceiver(id) | Self::Record(id, ..) => {
                 json!({ "project": id.project, "receiver": id.name })
@@ -42,9 +43,10 @@ impl AuditDetails for NotificationChange {
             Self::PutSilence(silence, duration) => json!({
                 "project": silence.project, "alert": silence.alert,
                 "duration": duration.to_string(), "matchers": silence.matchers,
+                "filters": silence.filters,
             }),
             Self::EndSilence(id) => json!({ "silence": id }),
-            Self::Reseal(..) => Value::Null,
+            Self::Reseal(..) | Self::RecordPartial(..) => Value::Null,
         }
     }
 }

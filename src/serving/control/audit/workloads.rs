@@ -13,6 +13,7 @@ use crate::state::frameworks::FrameworkChange;
 use crate::state::mesos_masters::MesosMasterChange;
 use crate::state::networks::NetworkChange;
 use crate::state::pools::PoolChange;
+use crate::state::proxies::ProxyChange;
 use crate::state::sources::{SourceAction, SourceChange};
 use crate::state::volumes::VolumeChange;
 use crate::view::preview::PreviewSettings;
@@ -44,6 +45,13 @@ impl AuditDetails for VolumeChange {
             // Path and query say all, or no request proposes it.
             Self::Listed(_) | Self::Restored { .. } | Self::Removed { .. } => Value::Null,
         }
+    }
+}
+
+impl AuditDetails for ProxyChange {
+    /// The path says all, or no request proposes it.
+    fn audit_details(&self) -> Value {
+        Value::Null
     }
 }
 

@@ -1,5 +1,6 @@
 //! `orch alert receiver`: where notifications go, and whether they arrive.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -8,13 +9,12 @@ use clap::{ArgGroup, Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{exact, matchers};
+use super::{exact, format_matchers, matchers};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::limits::RECEIVER_DESTINATION_BYTES_MAX;
 use crate::model::name::ReceiverName;
-use crate::model::notification::format_labels;
 use crate::model::time::{Millis, Timestamp};
 use crate::output::Cell;
 use crate::output::format::{age, age_or_dash, or_dash, printable};
@@ -64,6 +64,9 @@ pub(super) struct PutReceiverArgs {
     /// Post Alertmanager's webhook JSON; for each URL, @FILE reads it from a file
     #[arg(long, value_name = "URL", group = "destination")]
     webhook: Option<String>,
+    /// Open and resolve incidents with this key of PagerDuty's Events API v2; @FILE reads it
+    #[arg(long, value_name = "KEY", group = "destination")]
+    pagerduty: Option<String>,
     /// Post text to an incoming webhook of Slack
     #[arg(long, value_name = "URL", group = "destination")]
     slack: Option<String>,
@@ -76,7 +79,7 @@ pub(super) struct PutReceiverArgs {
     /// Call this URL at each repeat interval while the cluster has a leader
     #[arg(long, value_name = "URL", group = "destination")]
     heartbeat: Option<String>,
-    /// Only alerts with this label; repeatable
+    /// Only alerts with this label; also !=, and =~ or !~ with a pattern; repeatable
     #[arg(long = "match", value_name = "LABEL=VALUE")]
     matchers: Vec<String>,
     /// Alerts with the same values of these labels share a notification [default: alertname,project]
@@ -94,6 +97,21 @@ pub(super) struct PutReceiverArgs {
     /// Allow a host name that resolves to a server's loopback address
     #[arg(long)]
     local: bool,
+    /// Add a header to requests; @FILE reads one from each line; repeatable
+    #[arg(long = "header", value_name = "NAME: VALUE")]
+    headers: Vec<String>,
+    /// File with the template of a webhook's body, for example for Opsgenie or Teams
+    #[arg(long, value_name = "FILE")]
+    template: Option<PathBuf>,
+    /// Where a webhook's resolutions go; a template [default: its URL]
+    #[arg(long, value_name = "URL")]
+    resolve_url: Option<String>,
+    /// The Events API of another region [default: https://events.pagerduty.com/v2/enqueue]
+    #[arg(long, value_name = "URL", requires = "pagerduty")]
+    pagerduty_url: Option<String>,
+    /// The console's address in links [default: that of the server that sends]
+    #[arg(long, value_name = "URL")]
+    console_url: Option<String>,
     /// The mail server
     #[arg(long, value_name = "HOST:PORT")]
     smtp: Option<String>,
@@ -120,23 +138,50 @@ pub(crate) fn read_credential(flag: &str, path: &Path) -> Result<String, Failure
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
+/// The value of a flag, or with `@` the contents of its file.
+fn value_or_file(flag: &str, value: Option<String>) -> Result<String, Failure> {
+    let value = value.unwrap_or_default();
+    value.strip_prefix('@').map_or(Ok(value.clone()), |path| read_credential(flag, Path::new(path)))
+}
+
+fn headers(flags: Vec<String>) -> Result<BTreeMap<String, String>, Failure> {
+    let mut all = BTreeMap::new();
+    for flag in flags {
+        for line in
+            value_or_file("header", Some(flag))?.lines().filter(|line| !line.trim().is_empty())
+        {
+            let invalid = || {
+                Failure::usage("--header: use NAME: VALUE, for example 'Authorization: Bearer KEY'")
+            };
+            let (name, value) = line.split_once(':').ok_or_else(invalid)?;
+            all.insert(name.trim().to_owned(), value.trim().to_owned());
+        }
+    }
+    Ok(all)
+}
+
 fn request(args: PutReceiverArgs) -> Result<PutReceiver, Failure> {
     let urls = [
         ("webhook", args.webhook),
+        ("pagerduty", args.pagerduty.as_ref().map(|_| args.pagerduty_url.unwrap_or_default())),
         ("slack", args.slack),
         ("alertmanager", args.alertmanager),
         ("heartbeat", args.heartbeat),
     ];
     let given = urls.into_iter().find_map(|(kind, url)| url.map(|url| (kind, url)));
-    let (kind, mut url) = given.unwrap_or(("email", String::new()));
-    if let Some(path) = url.strip_prefix('@') {
-        url = read_credential(kind, Path::new(path))?;
-    }
+    let (kind, url) = given.unwrap_or(("email", String::new()));
+    let (matchers, filters) = matchers(&args.matchers)?;
+    let template = args.template.map(|path| read_credential("template", &path));
     let password = args.smtp_password_file.map(|path| read_credential("smtp-password-file", &path));
     Ok(PutReceiver {
         destination: ReceiverDestination {
             kind: kind.to_owned(),
-            url,
+            url: value_or_file(kind, Some(url))?,
+            routing_key: value_or_file("pagerduty", args.pagerduty)?,
+            headers: headers(args.headers)?,
+            template: template.transpose()?.unwrap_or_default(),
+            resolve_url: value_or_file("resolve-url", args.resolve_url)?,
+            console_url: args.console_url.unwrap_or_default(),
             email: args.email,
             smtp: args.smtp.unwrap_or_default(),
             smtp_from: args.smtp_from.unwrap_or_default(),
@@ -145,7 +190,8 @@ fn request(args: PutReceiverArgs) -> Result<PutReceiver, Failure> {
             smtp_password: password.transpose()?.unwrap_or_default(),
         },
         local: args.local,
-        matchers: matchers(&args.matchers)?,
+        matchers,
+        filters,
         group_by: args.group_by,
         group_wait: args.group_wait.map(exact),
         group_interval: args.group_interval.map(exact),
@@ -196,7 +242,7 @@ pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Fai
                     row.name.clone().into(),
                     or_dash(row.project.clone().unwrap_or_default()).into(),
                     row.kind.clone().into(),
-                    or_dash(format_labels(&row.matchers)).into(),
+                    or_dash(format_matchers(&row.matchers, &row.filters)).into(),
                     Cell::state(&row.state),
                     Cell::number(row.queued),
                     age_or_dash(output.now, row.delivered_at).into(),
@@ -234,7 +280,7 @@ fn describe(row: &ReceiverRow, now: Timestamp) -> String {
         ("Project", row.project.clone().unwrap_or_default()),
         ("Type", row.kind.clone()),
         ("State", row.state.clone()),
-        ("Match", format_labels(&row.matchers)),
+        ("Match", format_matchers(&row.matchers, &row.filters)),
         ("Group by", row.group_by.join(", ")),
         ("Group wait", row.group_wait.clone()),
         ("Group interval", row.group_interval.clone()),

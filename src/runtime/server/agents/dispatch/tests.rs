@@ -147,8 +147,9 @@ impl Agent {
     fn take_run(into: &mut BTreeMap<AllocId, LastSentOrder>, run: &[bytes::Bytes]) {
         for bytes in run {
             let order: Assignment = codec::from_bytes(bytes).expect("an assignment");
-            let old = into.insert(order.id, LastSentOrder::Run(order.grant.generation));
-            if let Some(LastSentOrder::Run(before) | LastSentOrder::Stop(before)) = old {
+            let old =
+                into.insert(order.id, LastSentOrder::Run(order.grant.generation, order.is_canary));
+            if let Some(LastSentOrder::Run(before, _) | LastSentOrder::Stop(before)) = old {
                 assert!(before < order.grant.generation, "an order is newer than the one before");
             }
         }
@@ -157,7 +158,7 @@ impl Agent {
     fn take_stop(into: &mut BTreeMap<AllocId, LastSentOrder>, stop: &[v1::StopOrder]) {
         for order in stop {
             let old = into.insert(AllocId(order.alloc), LastSentOrder::Stop(order.generation));
-            if let Some(LastSentOrder::Run(before) | LastSentOrder::Stop(before)) = old {
+            if let Some(LastSentOrder::Run(before, _) | LastSentOrder::Stop(before)) = old {
                 assert!(before < order.generation, "an order is newer than the one before");
             }
         }
@@ -191,7 +192,7 @@ impl Agent {
     fn check(&self, state: &State) {
         for alloc in state.allocs_on(&node_name()) {
             let known = self.knows.get(&alloc.id);
-            match LastSentOrder::of(alloc) {
+            match LastSentOrder::of(state, alloc) {
                 // The agent reported the end itself, or never got the assignment.
                 LastSentOrder::Ended => {}
                 sent => assert_eq!(known, Some(&sent), "allocation {}", alloc.id),

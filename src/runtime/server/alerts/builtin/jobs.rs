@@ -1,5 +1,6 @@
 //! Rules on jobs, their deployments and their runs. A job has at most one alert of each failure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::condition::{Condition, RuleInput, full_name};
@@ -14,7 +15,7 @@ use crate::model::node::NodeState;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Millis;
 use crate::planner::dependencies::waits_for;
-use crate::planner::progress::progress;
+use crate::planner::progress::{awaited_set_size, progress};
 use crate::planner::{PlanInputs, PlanScope, desired_replicas, plan};
 use crate::series::names::{INSTANCE, REPLICA};
 use crate::state::projects::PlacementBlock;
@@ -139,19 +140,19 @@ pub(super) fn oom_kills(input: &RuleInput) -> Vec<Condition> {
     })
 }
 
-/// Whether a job is starting for the first time, or after a stop, and still within its deadline.
+/// Whether a replica is starting for the first time, or after a stop, and still within its deadline.
+fn is_first_start(input: &RuleInput, job: &Job, alloc: &Allocation) -> bool {
+    let previous = alloc.previous.and_then(|previous| input.state.alloc(previous));
+    previous.is_none_or(|previous| previous.status == AllocStatus::Stopped)
+        && !alloc.was_ready()
+        && alloc.restarts() == 0
+        && input.now.since(alloc.created_at) < job.spec().update.deadline
+}
+
 fn is_starting(input: &RuleInput, id: &JobId, job: &Job) -> bool {
     let state = &*input.state;
-    let is_first = |alloc: &Arc<Allocation>| {
-        let previous = alloc.previous.and_then(|previous| state.alloc(previous));
-        previous.is_none_or(|previous| previous.status == AllocStatus::Stopped)
-            && !alloc.ready
-            && alloc.ready_since <= alloc.created_at
-            && alloc.restarts() == 0
-            && input.now.since(alloc.created_at) < job.spec().update.deadline
-    };
     (job.stable.is_none() && state.latest_deployment(job).is_some_and(|first| first.active()))
-        || state.live_of(id).any(is_first)
+        || state.live_of(id).any(|alloc| is_first_start(input, job, alloc))
         || waits_for(state, job).is_some()
 }
 
@@ -171,6 +172,38 @@ pub(super) fn down(input: &RuleInput) -> Vec<Condition> {
             shortage(input, id).describe(
                 &format!("{id} is down: no replica is ready"),
                 "Check why its replicas fail, are unplaced or don't pass their checks",
+                &format!("orch status {}", full_name(id)),
+            )
+        })
+    })
+}
+
+/// Without the replicas that wait for a node, which have their own rule.
+pub(super) fn degraded(input: &RuleInput) -> Vec<Condition> {
+    let state = &*input.state;
+    input.each_job(&|id, job| {
+        if !is_long_running(job) || state.totals_of(id).available == 0 || state.is_steady(id, job) {
+            return None;
+        }
+        let mut newest = BTreeMap::new();
+        for alloc in state.allocs_of(id).filter(|alloc| !alloc.was_rejected()) {
+            newest.insert(alloc.index, alloc);
+        }
+        let is_failing =
+            input.firing_for(id).is_some() && job.ongoing_incident(input.now).is_some();
+        let is_up =
+            |alloc: &Arc<Allocation>| alloc.available() && (!is_failing || is_stable(input, alloc));
+        let unready = newest.into_values().filter(|alloc| {
+            (job.spec().kind == JobKind::System || alloc.index < job.replicas())
+                && (alloc.is_active() || alloc.status == AllocStatus::Failed)
+                && !is_first_start(input, job, alloc)
+                && !state.live_in(id, alloc.index).any(is_up)
+        });
+        let unready = unready.count();
+        (unready > 0 && 3 * unready >= desired_replicas(state, job) as usize).then(|| {
+            shortage(input, id).describe(
+                &format!("{id} is degraded: a third or more of its replicas are not ready"),
+                "Check why they fail or don't pass their checks",
                 &format!("orch status {}", full_name(id)),
             )
         })
@@ -249,7 +282,8 @@ pub(super) fn stuck_deployments(input: &RuleInput) -> Vec<Condition> {
                 let is_unpromoted = update.strategy != UpdateStrategy::Rolling
                     && deployment.from.is_some()
                     && deployment.promoted_at.is_none();
-                let wanted = if is_unpromoted { state.set_size(job) } else { report.wanted };
+                let wanted =
+                    if is_unpromoted { awaited_set_size(state, job) } else { report.wanted };
                 let wait = report.waits.filter(|_| report.ready < wanted)?;
                 format!("is stuck, waiting for {}", wait.what)
             }

@@ -167,6 +167,15 @@ pub(super) fn proxy_errors(input: &RuleInput, answers: &QueryAnswers) -> Vec<Con
         input.is_watched(&id, input.state.job(&id)?).then_some(id)
     };
     let mut found = answers.unmeasured(input, [PROJECT, JOB]);
+    // The errors may be those of a proxy that is lost.
+    let is_partial = |id: JobId| {
+        input.state.job(&id).is_some_and(|job| input.state.proxies().gap(job.spec()).is_some())
+    };
+    let partial = input
+        .firing
+        .iter()
+        .filter(|one| watched(one.label(PROJECT), one.label(JOB)).is_some_and(is_partial));
+    found.extend(partial.cloned());
     found.retain(|one| watched(one.label(PROJECT), one.label(JOB)).is_some());
     for (labels, all) in answers.subjects() {
         let Some(errors) = answers.value(1, labels) else { continue };

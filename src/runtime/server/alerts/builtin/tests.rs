@@ -1,5 +1,6 @@
 //! Scenarios: each rule fires, resolves, and ignores what only resembles its problem.
 
+mod automation;
 mod budgets;
 mod cluster;
 mod jobs;

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use serde_json::Value;
+
 use super::format::print;
 use super::functions::call;
 use super::parse::{Operand, Pipeline, Template, TemplateNode, VARIABLES};
-use crate::limits::{ALERT_BYTES_MAX, ALERT_TEMPLATE_STEPS_MAX};
+use crate::limits::{ALERT_BYTES_MAX, ALERT_TEMPLATE_STEPS_MAX, NOTIFICATION_BODY_BYTES_MAX};
 use crate::series::Labels;
 
 /// The results of the function `query` by their expression.
@@ -35,9 +37,23 @@ pub(super) enum TemplateValue<'a> {
     Map(Option<&'a Labels>),
     Sample(&'a Labels, f64),
     Samples(Rc<[&'a (Labels, f64)]>),
+    /// An object or an array.
+    Json(&'a Value),
 }
 
-use TemplateValue::{Bool, Float, Integer, Map, Sample, Samples, Text};
+use TemplateValue::{Bool, Float, Integer, Json, Map, Sample, Samples, Text};
+
+impl<'a> From<&'a Value> for TemplateValue<'a> {
+    fn from(value: &'a Value) -> Self {
+        match value {
+            Value::Null => Text(String::new()),
+            Value::Bool(is) => Bool(*is),
+            Value::Number(number) => Integer(number.as_i64().unwrap_or_default()),
+            Value::String(text) => Text(text.clone()),
+            Value::Array(_) | Value::Object(_) => Json(value),
+        }
+    }
+}
 
 impl TemplateValue<'_> {
     pub(super) fn size(&self) -> Option<usize> {
@@ -45,6 +61,8 @@ impl TemplateValue<'_> {
             Text(text) => Some(text.len()),
             Map(labels) => Some(labels.map_or(0, |labels| labels.with_name().count())),
             Samples(all) => Some(all.len()),
+            Json(Value::Array(all)) => Some(all.len()),
+            Json(Value::Object(all)) => Some(all.len()),
             _ => None,
         }
     }
@@ -61,6 +79,12 @@ impl TemplateValue<'_> {
     pub(super) fn field(&self, name: &str) -> Result<Self, String> {
         Ok(match (self, name) {
             (Map(labels), _) => Text(labels.map_or("", |labels| labels.get(name)).to_owned()),
+            // Alertmanager's fields begin with a capital in templates, and not in its JSON.
+            (&Json(Value::Object(all)), _) => {
+                let (first, rest) = name.split_at(name.ceil_char_boundary(1));
+                let found = all.get(name).or_else(|| all.get(&(first.to_lowercase() + rest)));
+                found.unwrap_or(&Value::Null).into()
+            }
             (&Sample(labels, _), "Labels") => Map(Some(labels)),
             (Sample(_, value), "Value") => Float(*value),
             (Sample(..), "ExternalLabels") => Map(None),
@@ -85,9 +109,24 @@ impl Template {
         for (name, field) in VARIABLES {
             variables.push((name, dot.field(field)?));
         }
-        let mut expansion = TemplateExpansion { queries, variables, text: String::new(), steps: 0 };
+        let max = (ALERT_TEMPLATE_STEPS_MAX, ALERT_BYTES_MAX);
+        let mut expansion =
+            TemplateExpansion { queries, variables, text: String::new(), steps: 0, max };
         expansion.nodes(&self.0, &dot)?;
         Ok(expansion.text)
+    }
+
+    /// Expands it for the message of a notification.
+    pub(crate) fn expand_message(&self, message: &Value) -> Result<String, String> {
+        let (queries, variables) = (&TemplateQueries::new(), vec![("$", Json(message))]);
+        let max = (20 * ALERT_TEMPLATE_STEPS_MAX, NOTIFICATION_BODY_BYTES_MAX);
+        let mut expansion =
+            TemplateExpansion { queries, variables, text: String::new(), steps: 0, max };
+        match expansion.nodes(&self.0, &Json(message)) {
+            Ok(()) => Ok(expansion.text),
+            Err(ExpandError::Failed(why)) => Err(why),
+            Err(ExpandError::NeedsQuery(_)) => Err("query only works in rules".to_owned()),
+        }
     }
 }
 
@@ -96,6 +135,8 @@ struct TemplateExpansion<'a> {
     variables: Vec<(&'a str, TemplateValue<'a>)>,
     text: String,
     steps: usize,
+    /// Steps and bytes.
+    max: (usize, usize),
 }
 
 type Evaluated<'a> = Result<TemplateValue<'a>, ExpandError>;
@@ -103,10 +144,9 @@ type Evaluated<'a> = Result<TemplateValue<'a>, ExpandError>;
 impl<'a> TemplateExpansion<'a> {
     fn spend(&mut self, steps: usize, bytes: usize) -> Result<(), String> {
         self.steps += steps;
-        if self.steps > ALERT_TEMPLATE_STEPS_MAX || bytes > ALERT_BYTES_MAX {
-            return Err(format!(
-                "more than {ALERT_TEMPLATE_STEPS_MAX} steps or {ALERT_BYTES_MAX} bytes"
-            ));
+        let (steps_max, bytes_max) = self.max;
+        if self.steps > steps_max || bytes > bytes_max {
+            return Err(format!("more than {steps_max} steps or {bytes_max} bytes"));
         }
         Ok(())
     }
@@ -159,6 +199,12 @@ impl<'a> TemplateExpansion<'a> {
                 .zip(0..)
                 .map(|(one, index)| [Sample(&one.0, one.1), Integer(index)])
                 .collect(),
+            Json(Value::Array(all)) => {
+                all.iter().zip(0..).map(|(one, index)| [one.into(), Integer(index)]).collect()
+            }
+            Json(Value::Object(all)) => {
+                all.iter().map(|(name, one)| [one.into(), Text(name.clone())]).collect()
+            }
             _ => return Err("range needs labels or the result of a query".to_owned().into()),
         };
         let outer = self.variables.len();

@@ -1,6 +1,6 @@
 //! Formats values like Go's `fmt`, and numbers like Prometheus' `humanize` functions.
 
-use super::expand::TemplateValue::{self, Bool, Float, Integer, Map, Sample, Samples, Text};
+use super::expand::TemplateValue::{self, Bool, Float, Integer, Json, Map, Sample, Samples, Text};
 use crate::series::promql::format_number;
 
 /// `%v`.
@@ -19,6 +19,7 @@ pub(super) fn print(value: &TemplateValue<'_>) -> String {
             format!("{{{} {}}}", print(&Map(Some(labels))), general(value, None))
         }
         Samples(all) => format!("[{} samples]", all.len()),
+        Json(value) => value.to_string(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::expand::TemplateValue::{self, Bool, Float, Integer, Map, Sample, Samples, Text};
+use super::expand::TemplateValue::{self, Bool, Float, Integer, Json, Map, Sample, Samples, Text};
 use super::format::{humanize, print, printf};
 use crate::limits::ALERT_BYTES_MAX;
 use crate::model::time::Millis;
@@ -12,7 +12,7 @@ use crate::series::re2;
 pub(super) const FUNCTIONS: &str = "and or not eq ne lt le gt ge len index slice print println printf \
     urlquery query first label value sortByLabel humanize humanize1024 humanizeDuration \
     humanizePercentage humanizeTimestamp toTime parseDuration title toUpper toLower match \
-    reReplaceAll stripPort stripDomain safeHtml externalURL pathPrefix";
+    reReplaceAll stripPort stripDomain safeHtml externalURL pathPrefix toJson";
 
 /// None if the arguments don't fit.
 pub(super) fn call<'a>(name: &str, arguments: &[TemplateValue<'a>]) -> Option<TemplateValue<'a>> {
@@ -31,7 +31,10 @@ pub(super) fn call<'a>(name: &str, arguments: &[TemplateValue<'a>]) -> Option<Te
         ("gt", [one, other]) => Bool(compare(one, other)?.is_gt()),
         ("ge", [one, other]) => Bool(compare(one, other)?.is_ge()),
         ("len", [one]) => Integer(i64::try_from(one.size()?).ok()?),
-        ("index", [map @ Map(_), Text(key)]) => map.field(key).ok()?,
+        ("index", [map @ (Map(_) | Json(_)), Text(key)]) => map.field(key).ok()?,
+        ("index", [Json(all), Integer(at)]) => all.get(index(at)?)?.into(),
+        ("toJson", [Text(text)]) => Text(serde_json::to_string(text).ok()?),
+        ("toJson", [one @ (Json(_) | Integer(_) | Bool(_))]) => Text(print(one)),
         ("index", [Samples(all), Integer(at)]) => all.get(index(at)?).copied().map(sample)?,
         ("first", [Samples(all)]) => all.first().copied().map(sample)?,
         ("slice", [Text(text), Integer(from)]) => Text(text.get(index(from)?..)?.to_owned()),

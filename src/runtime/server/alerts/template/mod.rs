@@ -1,4 +1,5 @@
-//! Go's text templates with Prometheus' variables and functions, for labels and annotations.
+//! Go's text templates with Prometheus' variables and functions, for labels and annotations, and
+//! for the bodies of webhooks.
 //!
 //! `parse` builds the tree, `expand` runs it, `functions` and `format` compute values. Never reads
 //! series: an expansion that needs a query returns its text, and is repeated with the result.
@@ -11,4 +12,4 @@ mod parse;
 mod tests;
 
 pub(super) use self::expand::{ExpandError, TemplateQueries};
-pub(super) use self::parse::Template;
+pub(crate) use self::parse::Template;

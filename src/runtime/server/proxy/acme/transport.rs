@@ -20,7 +20,8 @@ use serde_json::Value;
 use crate::clock::SharedClock;
 use crate::env::Env;
 use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules};
-use crate::model::time::{Millis, Timestamp};
+use crate::model::time::Millis;
+use crate::outbox::parse_retry_after;
 
 /// The largest response is a certificate chain. Internal.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -119,27 +120,5 @@ impl HttpClient for AcmeTransport {
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
         let transport = self.clone();
         Box::pin(async move { transport.forward(request).await.map_err(Error::Other) })
-    }
-}
-
-/// Reads seconds or a date (RFC 9110, 10.2.3).
-fn parse_retry_after(text: &str, now: Timestamp) -> Option<Millis> {
-    if let Ok(seconds) = text.parse::<u64>() {
-        return Some(Millis(seconds.saturating_mul(1000)));
-    }
-    let at = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-    Some(Timestamp(u64::try_from(at.as_millisecond()).ok()?).since(now))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let texts =
-            ["20", "Thu, 01 Jan 1970 00:01:00 GMT", "Thu, 01 Jan 1970 00:00:01 GMT", "soon"];
-        let pauses = texts.map(|text| parse_retry_after(text, Timestamp(5000)).map(|one| one.0));
-        assert_eq!(pauses, [Some(20_000), Some(55_000), Some(0), None]);
     }
 }

@@ -1,0 +1,96 @@
+//! Evaluates the query of a check, and whether the canaries have contributed to its result.
+
+use std::collections::BTreeSet;
+
+use crate::MetricsReader;
+use crate::alerts::RuleSource as _;
+use crate::model::measured::Measured;
+use crate::model::name::JobId;
+use crate::series::names::{CANARY, INSTANCE, JOB, UP};
+use crate::series::promql::{QueryResult, QuerySteps};
+use crate::series::{Matcher, SeriesSelection, job_label};
+use crate::silent::{job_of, lost_reporters, selections_of};
+use crate::state::State;
+
+/// How far back the job's series are looked for.
+const WINDOW_MS: i64 = 5 * 60_000;
+/// The age up to which a canary's last sample counts.
+const FRESH_MS: i64 = 45_000;
+
+/// The values of a comparison with `bool`.
+pub(super) async fn evaluate(
+    reader: &mut MetricsReader,
+    (state, id): (&State, &JobId),
+    expr: &str,
+    at: i64,
+) -> Result<Measured<Vec<f64>>, String> {
+    reader.projects = Some([id.project.clone()].into());
+    let result = reader.evaluate(expr, (QuerySteps::once(at), Some(at))).await;
+    let values = match result.map_err(|error| error.to_string())? {
+        QueryResult::Vector(series) => series.iter().map(|one| one.2).collect(),
+        QueryResult::Scalar(values) => values.iter().map(|one| one.1).collect(),
+        _ => Vec::new(),
+    };
+    let selections = selections_of(expr, at);
+    let mut gap = reader.gaps.pop();
+    if gap.is_none() {
+        let lost = lost_reporters(reader, (state, Some(&id.project)), &selections).await?;
+        gap = lost.into_values().next();
+    }
+    if gap.is_none() {
+        gap = missing_canary(reader, (state, id), selections, at).await?;
+    }
+    Ok(Measured::new(values, gap))
+}
+
+/// A canary without samples, if the query reads the job's series. One that finds nothing may be
+/// meant to, as with a counter of errors: then the canary's metrics have to be readable.
+async fn missing_canary(
+    reader: &mut MetricsReader,
+    (state, id): (&State, &JobId),
+    selections: Vec<SeriesSelection>,
+    at: i64,
+) -> Result<Option<String>, String> {
+    let Some(job) = state.job(id) else { return Ok(None) };
+    let has_metrics = job.spec().tasks.iter().any(|task| task.options.metrics.is_some());
+    let mut read = async |matchers| {
+        let selection =
+            SeriesSelection { matchers, from: at - WINDOW_MS, to: at, labels_only: false };
+        reader.read(selection, Some(id.project.clone())).await.map(|found| found.into_series())
+    };
+    let (mut own, mut has_empty) = (Vec::new(), false);
+    for selection in selections {
+        let found = read(selection.matchers).await?;
+        has_empty |= found.is_empty();
+        own.extend(found.into_iter().filter(|one| job_of(&one.labels).as_ref() == Some(id)));
+    }
+    if own.is_empty() {
+        if !has_empty || !has_metrics {
+            return Ok(None);
+        }
+        own = read(vec![Matcher::named(UP), Matcher::is(JOB, id.name.as_str())]).await?;
+        own.retain(|one| one.points.value.last() == Some(&1.0));
+    }
+    let mut measured = BTreeSet::new();
+    for one in own.iter().filter(|one| !one.labels.get(CANARY).is_empty()) {
+        // A rate needs two samples.
+        if let [.., before, last] = one.points.at[..]
+            && last >= at - FRESH_MS
+        {
+            let node = job_label::host_of(one.labels.get(INSTANCE));
+            measured.insert((node, job_label::replica_of(&one.labels), before));
+        }
+    }
+    let mut canaries =
+        state.live_of(id).filter(|alloc| alloc.is_active() && state.is_canary(alloc));
+    let missing = canaries.find(|alloc| {
+        // Earlier samples are those of an earlier canary.
+        let since = alloc.created_at.0.cast_signed();
+        let own = |time: i64| (alloc.node.as_str(), Some(alloc.index), time);
+        state.node(&alloc.node).is_some_and(|node| node.labels_canaries())
+            && measured.range(own(since)..=own(i64::MAX)).next().is_none()
+    });
+    Ok(missing.map(|alloc| {
+        format!("it finds no samples of the canary {}.{} on {}", id.name, alloc.index, alloc.node)
+    }))
+}

@@ -1,0 +1,163 @@
+//! The latest report of each proxy, and the controller that records in the state which proxies
+//! report, are lost or have left.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::access_log::AccessLogStreams;
+use crate::checks::CheckCountStore;
+use crate::consensus::Consensus;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::limits::{PROXIES_MAX, PROXY_LOST_MS};
+use crate::model::job::JobSpec;
+use crate::model::name::NodeName;
+use crate::model::node::NodeState;
+use crate::model::proxy::{ProxyRecord, ProxyStatus};
+use crate::state::format::FOURTH;
+use crate::state::proxies::ProxyChange;
+use crate::state::{Command, Request, State};
+
+const LOST_AFTER: Duration = Duration::from_millis(PROXY_LOST_MS);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+type LatestReports = BTreeMap<NodeName, (Instant, ProxyStatus)>;
+
+/// The recent reports of proxies. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct ProxyReports {
+    latest: Arc<Mutex<LatestReports>>,
+    arrived: Arc<Notify>,
+    access_logs: AccessLogStreams,
+    pub(crate) checks: CheckCountStore,
+}
+
+impl ProxyReports {
+    fn lock(&self) -> MutexGuard<'_, LatestReports> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn recent(&self) -> MutexGuard<'_, LatestReports> {
+        let mut reports = self.lock();
+        reports.retain(|_, (at, _)| at.elapsed() < LOST_AFTER);
+        reports
+    }
+
+    /// The latest report of each proxy that runs, by name.
+    pub fn all(&self) -> Vec<ProxyStatus> {
+        let reports = self.recent();
+        reports.values().map(|(_, report)| report).filter(|one| !one.has_left).cloned().collect()
+    }
+
+    /// The proxies of the state that have not signed off, and of which this server has no report.
+    pub(crate) fn unreported<'s>(&self, state: &'s State) -> Vec<&'s Arc<ProxyRecord>> {
+        let reports = self.recent();
+        let expected = state.proxies().all().filter(|proxy| proxy.state != NodeState::Left);
+        expected.filter(|proxy| !reports.contains_key(&proxy.name)).collect()
+    }
+
+    /// The names of the proxies whose counts a check of this job needs.
+    pub(crate) fn expected(&self, state: &State, job: &JobSpec) -> Vec<String> {
+        let silent = self.unreported(state).into_iter().filter(|proxy| proxy.serves(job));
+        let running = self.all().into_iter().filter(|_| !job.expose.is_empty());
+        running.map(|proxy| proxy.name).chain(silent.map(|proxy| proxy.name.to_string())).collect()
+    }
+
+    /// The proxies that have an access log.
+    pub fn access_logs(&self) -> &AccessLogStreams {
+        &self.access_logs
+    }
+
+    pub(super) fn put(&self, name: NodeName, report: ProxyStatus) {
+        let mut reports = self.lock();
+        let is_accepted = match reports.get(&name) {
+            // A report may be overtaken by the last one.
+            Some((_, known)) => !known.has_left || known.started_at != report.started_at,
+            None => reports.len() < PROXIES_MAX,
+        };
+        if is_accepted {
+            reports.insert(name, (Instant::now(), report));
+            self.arrived.notify_one();
+        }
+    }
+
+    /// What differs from the state. Silence only counts if this server `has_listened` long enough.
+    fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
+        let (table, mut changes) = (state.proxies(), Vec::new());
+        for proxy in self.unreported(state) {
+            if has_listened && proxy.state == NodeState::Ready {
+                changes.push(ProxyChange::SetState(proxy.name.clone(), NodeState::Lost));
+            }
+        }
+        let is_full = table.all().nth(PROXIES_MAX).is_some();
+        for (name, (_, report)) in self.recent().iter() {
+            let change = match table.get(name) {
+                Some(known) if report.has_left && known.state != NodeState::Left => {
+                    ProxyChange::SetState(name.clone(), NodeState::Left)
+                }
+                _ if report.has_left => continue,
+                Some(known) if known.state == NodeState::Ready && known.groups == report.groups => {
+                    continue;
+                }
+                None if is_full => continue,
+                _ => ProxyChange::Report(name.clone(), report.groups.clone()),
+            };
+            changes.push(change);
+        }
+        // One that has left stays until another does its work, so that its services raise an alert.
+        for left in table.all().filter(|proxy| proxy.state == NodeState::Left) {
+            let mut ready = table.all().filter(|proxy| proxy.state == NodeState::Ready);
+            if ready.any(|other| other.groups.is_empty() || other.groups == left.groups) {
+                changes.insert(0, ProxyChange::Remove(left.name.clone()));
+            }
+        }
+        changes
+    }
+}
+
+/// Keeps the table of proxies up to date.
+#[derive(Debug)]
+pub struct ProxyTracker {
+    pub consensus: Consensus,
+    pub proxies: ProxyReports,
+}
+
+impl Controller for ProxyTracker {
+    const NAME: &'static str = "proxies";
+    const SCOPE: Scope = Scope::Leader;
+
+    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            // Counted, not timed: a leader that was suspended has not listened.
+            let (mut rounds, mut last) = (0, Instant::now());
+            loop {
+                let state = self.consensus.views().borrow().state.clone();
+                rounds = if last.elapsed() > LOST_AFTER / 2 { 0 } else { rounds + 1 };
+                last = Instant::now();
+                let changes = self.proxies.changes(&state, INTERVAL * rounds >= LOST_AFTER);
+                let requests: Vec<Request> =
+                    changes.into_iter().map(|one| Command::from(one).into()).collect();
+                if state.format() >= FOURTH
+                    && !requests.is_empty()
+                    && let Err(error) =
+                        self.consensus.propose_in_term(context.term, &requests).await
+                {
+                    context.failed(format!("can't commit the states of proxies: {error}"));
+                } else {
+                    context.recovered();
+                }
+                let is_idle = state.proxies().all().next().is_none();
+                drop(state);
+                if is_idle && self.proxies.recent().is_empty() {
+                    self.proxies.arrived.notified().await;
+                } else {
+                    sleep(INTERVAL).await;
+                }
+            }
+        })
+    }
+}
