@@ -32,7 +32,8 @@ test('the alerts of a job are one entry, led by one that is not silenced', () =>
   expect(headline(all, 1)).toBe('3 alerts are firing (1 silenced); 1 other thing needs attention');
 });
 
-test('a silence takes only equal labels', () => {
-  expect(parseMatchers(' a="x y"\n\nb = c=d')).toEqual({ a: 'x y', b: 'c=d' });
-  for (const text of ['a', 'a!=b', 'a=~b', 'a=1\na=2']) expect(() => parseMatchers(text)).toThrow();
+test('a silence takes equal labels, and leaves other matchers to the server', () => {
+  const matchers = { a: 'x y', b: 'c=d' };
+  expect(parseMatchers(' a="x y"\n\nb = c=d\na=~b')).toEqual({ matchers, filters: ['a=~b'] });
+  expect(() => parseMatchers('a=1\na=2')).toThrow();
 });

@@ -23,18 +23,20 @@ export function ownLabels({ labels, project }: Alert): string[] {
   return pairs(labels).filter((pair) => !common.includes(pair.split('=')[0]));
 }
 
-/** One LABEL=VALUE a line, as `--match` takes them. */
-export function parseMatchers(text?: string): Record<string, string> {
-  const all = new Map<string, string>();
+/** One matcher a line, as `--match` takes them. The server reads those that are not equalities. */
+export function parseMatchers(text?: string): {
+  matchers: Record<string, string>;
+  filters: string[];
+} {
+  const [all, filters] = [new Map<string, string>(), [] as string[]];
   for (const line of linesOf(text)) {
     const [, name, value = ''] = /^([^=!\s]+)\s*=(?!~)\s*"?(.*?)"?$/.exec(line) ?? [];
-    if (!name)
-      throw new Error(`Labels: "${line}" is not valid; use LABEL=VALUE, for example severity=page`);
-    if (all.has(name))
+    if (!name) filters.push(line);
+    else if (all.has(name))
       throw new Error(`Labels: ${name} is given twice, and all must match; remove one`);
-    all.set(name, value);
+    else all.set(name, value);
   }
-  return Object.fromEntries(all);
+  return { matchers: Object.fromEntries(all), filters };
 }
 
 export function silence(project?: string, of?: Alert): Action {
@@ -46,36 +48,36 @@ export function silence(project?: string, of?: Alert): Action {
     fields: [
       ...(of
         ? []
-        : [{ name: 'alert', label: 'Alert', value: '', hint: 'CrashLoop', required: true }]),
+        : [{ name: 'alert', label: 'Alert', value: '', hint: 'CrashLoop; empty for any' }]),
       { name: 'duration', label: 'Duration', value: '2h', required: true },
       {
         name: 'labels',
         label: 'Labels',
         kind: 'lines',
         value: of ? ownLabels(of).join('\n') : '',
-        hint: 'One LABEL=VALUE a line; empty for all alerts of this name',
+        hint: 'One LABEL=VALUE a line, also with !=, =~ or !~; empty for all alerts of this name',
       },
       { name: 'comment', label: 'Comment', value: '' },
     ],
     command: ({ alert = of?.name, duration, labels, comment }) =>
       [
-        `orch alert silence ${quoted(alert || 'ALERT')}`,
+        `orch alert silence${alert ? ` ${quoted(alert)}` : ''}`,
         flags({ for: duration }),
         ...linesOf(labels).map((match) => flags({ match })),
         flags({ comment, project }),
       ].join(''),
     run: async ({ alert = of?.name, duration, labels, comment }) => {
-      const json = { alert, duration, comment, matchers: parseMatchers(labels) };
+      const json = { alert, duration, comment, ...parseMatchers(labels) };
       const reply = await send('POST', '/v1/silences', { query: { project }, json });
       const { firing } = (await reply.json()) as Schemas['SilenceRow'];
-      return `${alert} silenced for ${duration} (${count(firing, 'firing alert')})`;
+      return `${alert || 'matching alerts'} silenced for ${duration} (${count(firing, 'firing alert')})`;
     },
   };
 }
 
 export function endSilence({ id, alert }: Schemas['SilenceRow']): Action {
   return {
-    title: `End silence ${id} of ${alert}`,
+    title: `End silence ${id}${alert ? ` of ${alert}` : ''}`,
     confirm: 'End',
     text: 'Receivers get the alerts that it has held back and that still fire.',
     needs,

@@ -2376,7 +2376,7 @@ export interface components {
             resources: components["schemas"]["Resources"];
             /** @description Available runtimes: `docker`, `process`. */
             runtimes: string[];
-            /** @description `ready`, `probation`, `draining`, `suspect` (heartbeats are missing), `lost` or `left`. */
+            /** @description `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`. */
             state: string;
             /** @description The last change of its state. */
             state_since: components["schemas"]["Time"];
@@ -3028,7 +3028,7 @@ export interface components {
                 resources: components["schemas"]["Resources"];
                 /** @description Available runtimes: `docker`, `process`. */
                 runtimes: string[];
-                /** @description `ready`, `probation`, `draining`, `suspect` (heartbeats are missing), `lost` or `left`. */
+                /** @description `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`. */
                 state: string;
                 /** @description The last change of its state. */
                 state_since: components["schemas"]["Time"];
@@ -3184,39 +3184,6 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
-        Page_ProxyRow: {
-            /** @description The rows, in the list's order. */
-            items: {
-                /** @description Its host, or the address on which it listens. */
-                address: string;
-                /**
-                 * Format: int32
-                 * @description Open connections of clients.
-                 */
-                connections: number;
-                /** @description Its name. */
-                name: string;
-                /** @description Its ports. */
-                ports: components["schemas"]["ProxyPort"][];
-                /**
-                 * Format: double
-                 * @description Requests and connections a second, over the last seconds.
-                 */
-                requests: number;
-                /**
-                 * Format: int32
-                 * @description Number of service ports that it proxies.
-                 */
-                services: number;
-                /** @description When it was started. */
-                started_at: components["schemas"]["Time"];
-                /** @description Its release. */
-                version: string;
-            }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
-            next_cursor?: string | null;
-        };
-        /** @description One page of a list. */
         Page_PublishRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -3244,6 +3211,8 @@ export interface components {
                 /** @description Why it is failing. */
                 error?: string | null;
                 failed_at?: components["schemas"]["Time"] | null;
+                /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+                filters?: string[];
                 /** @description The labels by which alerts are grouped. */
                 group_by: string[];
                 /** @description The time between notifications about changes of a group. */
@@ -3267,7 +3236,7 @@ export interface components {
                 repeat_interval: string;
                 /** @description `unused`, `healthy` or `failing`. */
                 state: string;
-                /** @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`. */
+                /** @description `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`. */
                 type: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3499,12 +3468,14 @@ export interface components {
         Page_SilenceRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The name of the alerts. */
+                /** @description The name of the alerts; empty: any. */
                 alert: string;
                 /** @description The reason. */
                 comment: string;
                 /** @description The caller that created it. */
                 created_by: string;
+                /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+                filters?: string[];
                 /**
                  * Format: int64
                  * @description The number of firing alerts that it matches.
@@ -3521,6 +3492,7 @@ export interface components {
                 };
                 /** @description Its project; none: it applies to the whole cluster. */
                 project?: string | null;
+                starts_at?: components["schemas"]["Time"] | null;
                 /** @description When it expires. */
                 until: components["schemas"]["Time"];
             }[];
@@ -4362,6 +4334,13 @@ export interface components {
                 [key: string]: components["schemas"]["Used"];
             };
         };
+        /** @description The proxies of the cluster. */
+        ProxyList: {
+            /** @description Those that report. */
+            items: components["schemas"]["ProxyRow"][];
+            /** @description The names of those that have stopped reporting without signing off. */
+            lost?: string[];
+        };
         /** @description A port of a proxy. */
         ProxyPort: {
             /**
@@ -4469,6 +4448,11 @@ export interface components {
              */
             destination: components["schemas"]["ReceiverDestination"];
             /**
+             * @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @default []
+             */
+            filters: string[];
+            /**
              * @description Alerts with the same values of these labels share a notification [default: alertname, project].
              * @default null
              */
@@ -4504,7 +4488,7 @@ export interface components {
         /** @description A new silence. */
         PutSilence: {
             /**
-             * @description The name of the alerts.
+             * @description The name of the alerts; empty: any.
              * @default
              */
             alert: string;
@@ -4519,12 +4503,19 @@ export interface components {
              */
             duration: string;
             /**
+             * @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @default []
+             */
+            filters: string[];
+            /**
              * @description Only alerts with all of these labels.
              * @default {}
              */
             matchers: {
                 [key: string]: string;
             };
+            /** @default null */
+            starts_at: components["schemas"]["Time"] | null;
         };
         /** @description The settings of a source. What is left out gets its default. */
         PutSource: {
@@ -4628,10 +4619,32 @@ export interface components {
         /** @description Where notifications go. It is stored sealed, and never returned. */
         ReceiverDestination: {
             /**
+             * @description The console's address in links [default: that of the server that sends].
+             * @default
+             */
+            console_url: string;
+            /**
              * @description The recipients of mail.
              * @default []
              */
             email: string[];
+            /**
+             * @description Further headers of each request, for example `Authorization`.
+             * @default {}
+             */
+            headers: {
+                [key: string]: string;
+            };
+            /**
+             * @description The template of the URL that gets a webhook's resolutions [default: `url`].
+             * @default
+             */
+            resolve_url: string;
+            /**
+             * @description The integration key of PagerDuty.
+             * @default
+             */
+            routing_key: string;
             /**
              * @description The mail server, as HOST:PORT.
              * @default
@@ -4658,12 +4671,17 @@ export interface components {
              */
             smtp_user: string;
             /**
-             * @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`.
+             * @description The template of a webhook's body [default: Alertmanager's JSON].
+             * @default
+             */
+            template: string;
+            /**
+             * @description `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
              * @default
              */
             type: string;
             /**
-             * @description The URL, for all types but `email`.
+             * @description The URL, for all types but `email` [default for `pagerduty`: its Events API].
              * @default
              */
             url: string;
@@ -4679,6 +4697,8 @@ export interface components {
             /** @description Why it is failing. */
             error?: string | null;
             failed_at?: components["schemas"]["Time"] | null;
+            /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+            filters?: string[];
             /** @description The labels by which alerts are grouped. */
             group_by: string[];
             /** @description The time between notifications about changes of a group. */
@@ -4702,7 +4722,7 @@ export interface components {
             repeat_interval: string;
             /** @description `unused`, `healthy` or `failing`. */
             state: string;
-            /** @description `webhook`, `slack`, `email`, `alertmanager` or `heartbeat`. */
+            /** @description `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`. */
             type: string;
         };
         /** @description The dead letters to deliver again. */
@@ -5244,12 +5264,14 @@ export interface components {
         };
         /** @description A silence. */
         SilenceRow: {
-            /** @description The name of the alerts. */
+            /** @description The name of the alerts; empty: any. */
             alert: string;
             /** @description The reason. */
             comment: string;
             /** @description The caller that created it. */
             created_by: string;
+            /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+            filters?: string[];
             /**
              * Format: int64
              * @description The number of firing alerts that it matches.
@@ -5266,6 +5288,7 @@ export interface components {
             };
             /** @description Its project; none: it applies to the whole cluster. */
             project?: string | null;
+            starts_at?: components["schemas"]["Time"] | null;
             /** @description When it expires. */
             until: components["schemas"]["Time"];
         };

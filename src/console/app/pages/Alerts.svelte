@@ -47,7 +47,8 @@
       .toLowerCase()
       .includes(find);
   const owner = (row: Silence | Receiver) => row.project ?? '(cluster)';
-  const matched = (row: Silence | Receiver) => pairs(row.matchers).join(', ') || 'any';
+  const matched = (row: Silence | Receiver) =>
+    [...pairs(row.matchers), ...(row.filters ?? [])].join(', ') || 'any';
   const source = (row: Rule) => [row.project, row.file].filter(Boolean).join('/') || 'built-in';
   const health = (row: Rule) => ({ ok: 'healthy', err: 'failing' })[row.health] ?? row.health;
 </script>
@@ -96,7 +97,7 @@
           ]}
         >
           {#snippet cells(row: Silence)}
-            <td>{row.alert}</td>
+            <td>{row.alert || 'any'}{row.starts_at ? `, from ${row.starts_at}` : ''}</td>
             <td class="wide">{owner(row)}</td>
             <td class="wide">{matched(row)}</td>
             <td class="wide rest">{row.comment}</td>

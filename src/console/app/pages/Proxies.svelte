@@ -1,6 +1,6 @@
 <script lang="ts">
   import { join } from '../lib/access';
-  import { type Schemas, message } from '../lib/api';
+  import { type Schemas, get, message } from '../lib/api';
   import { now } from '../lib/now.svelte';
   import { list } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
@@ -18,6 +18,7 @@
   const POLL_MS = 5_000;
 
   let proxies = $state.raw<ProxyRow[]>();
+  let lost = $state.raw<string[]>([]);
   let routes = $state.raw<Route[]>();
   let certificates = $state.raw<Certificate[]>();
   let problem = $state('');
@@ -35,7 +36,11 @@
           routes = await list<Route>('/v1/routes', { project: session.project }, stop.signal);
         }
         if (session.may('read:proxy')) {
-          proxies = await list<ProxyRow>('/v1/proxies', {}, stop.signal);
+          ({ items: proxies, lost = [] } = await get<Schemas['ProxyList']>(
+            '/v1/proxies',
+            {},
+            stop.signal,
+          ));
           const rows = await list<Schemas['CertificateRow']>('/v1/certificates', {}, stop.signal);
           certificates = rows.map((row, at) => ({ ...row, key: String(at) }));
         }
@@ -58,6 +63,9 @@
     {#if session.who?.secure}<ActionButton action={join('proxy')} />{/if}
   </Heading>
   {#if problem}<p class="callout bad" role="alert">{problem}</p>{/if}
+  {#each lost as name (name)}
+    <p class="callout bad">{name} is lost. If it is gone, run: <code>orch proxy rm {name}</code></p>
+  {/each}
   {#if proxies}
     <Table
       label="Proxies"

@@ -1,1 +1,0 @@
-import{xn as e}from"./index-BY9Akq5U.js";e();
