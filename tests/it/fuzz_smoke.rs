@@ -466,6 +466,7 @@ fn messages() {
     let spec = read(&example_files()[0], Format::Yaml).unwrap().remove(0);
     let grant = Grant { ports: [("http".parse().unwrap(), 20_000)].into(), ..Grant::default() };
     let assignment = Assignment {
+        is_canary: false,
         id: AllocId(1),
         version: 1,
         index: 0,

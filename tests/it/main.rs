@@ -47,6 +47,7 @@ mod membership;
 mod mesos;
 mod migrate;
 mod network;
+mod node_faults;
 mod notifications;
 mod partition;
 mod pipeline;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::{Cluster, Http, LONG, LoopbackAddress, Output, Process, wait_until};
 
-/// The paths and bodies of the requests so far.
+/// The paths and bodies of the requests so far. `/busy` answers 429, and `/opsgenie` needs a key.
 #[derive(Clone, Default)]
 pub(crate) struct Webhook(Arc<Mutex<Vec<(String, Value)>>>);
 
@@ -33,8 +33,15 @@ impl Webhook {
         let mut body = vec![0; length.parse().ok()?];
         reader.read_exact(&mut body).ok()?;
         let path = head[0].split(' ').nth(1)?.to_owned();
+        let status = match path.as_str() {
+            "/busy" => "429 Busy\r\nretry-after: 300\r\ncontent-length: 0",
+            "/opsgenie" if !head.iter().any(|line| line == "authorization: GenieKey hush-key") => {
+                return None;
+            }
+            _ => "204 No Content",
+        };
         self.0.lock().unwrap().push((path, serde_json::from_slice(&body).ok()?));
-        stream.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").ok()
+        write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n").ok()
     }
 
     pub(crate) fn messages(&self, path: &str) -> Vec<Value> {
@@ -173,4 +180,112 @@ fn a_cluster_without_a_leader_reports_it() {
     assert_eq!(webhook.wait_for("/ops", "NoLeader", "firing")["commonLabels"]["server"], "s1");
     cluster.start_member("s2");
     webhook.wait_for("/ops", "NoLeader", "resolved");
+}
+
+/// A mail server that has no mailbox `gone`.
+const MAIL_SERVER: &str = "
+import sys, time
+from aiosmtpd.controller import Controller
+class Handler:
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if address.startswith('gone'): return '550 no such user'
+        envelope.rcpt_tos.append(address)
+        return '250 OK'
+    async def handle_DATA(self, server, session, envelope):
+        print('from', session.host_name, 'to', *envelope.rcpt_tos, envelope.content.decode())
+        return '250 OK'
+Controller(Handler(), hostname=sys.argv[1], port=19025).start()
+time.sleep(600)
+";
+const RULES: &str = r#"
+groups:
+- name: g
+  interval: 1s
+  rules:
+  - { alert: Queue, expr: time(), labels: { severity: critical }, annotations: { summary: '"{{ $value }}"' } }
+"#;
+
+/// The templates of the manual, in order.
+fn manual_templates() -> Vec<&'static str> {
+    let blocks = include_str!("../../src/manual/notifications.md").split("```text\n").skip(1);
+    blocks.filter_map(|block| block.split("```").next()).collect()
+}
+
+#[test]
+fn people_are_paged_with_current_values_and_one_bad_recipient_stops_no_other() {
+    let (cluster, host) = (Cluster::start(1), LoopbackAddress::next());
+    cluster.check_leaks_on_drop();
+    let (hook, webhook) = (host.port(19001), Webhook::start(host.port(19001)));
+    let mut command = Command::new("/usr/bin/python3");
+    command.args(["-u", "-c", MAIL_SERVER]).arg(host.to_string());
+    let mail = Process::start("aiosmtpd", &mut command, &cluster.path().join("mail.log"));
+    let files = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        std::fs::write(files.path().join(name), text).unwrap();
+        files.path().join(name).display().to_string()
+    };
+    let (key, header) =
+        (file("key", "hush-key"), file("header", "Authorization: GenieKey hush-key"));
+    let [opsgenie, teams] = [0, 1].map(|at| file(&at.to_string(), manual_templates()[at]));
+    let unescaped = file("unescaped", r#"{ "text": "{{ .Text }}" }"#);
+    let put = |flags: &str| orch(&cluster, &format!("alert receiver put {flags} --group-wait 0s"));
+    put(&format!("bad --webhook http://{hook} --template {unescaped}")).says(&["toJson"]);
+    for flags in [
+        format!(
+            "pager --pagerduty @{key} --pagerduty-url http://{hook}/pager --match severity=~page|critical"
+        ),
+        format!(
+            "none --webhook http://{hook}/none --match severity!=critical --match alertname=Queue"
+        ),
+        format!(
+            "genie --webhook http://{hook}/opsgenie --header @{header} --template {opsgenie} --resolve-url http://{hook}/{{{{.GroupID}}}}/close"
+        ),
+        format!(
+            "teams --webhook http://{hook}/teams --template {teams} --console-url https://orch.example/"
+        ),
+        format!("again --webhook http://{hook}/again --repeat-interval 1s"),
+        format!("busy --webhook http://{hook}/busy"),
+        format!(
+            "mail --email a@example.com --email gone@example.com --email b@example.com --smtp {}",
+            host.port(19025)
+        ),
+    ] {
+        put(&flags).ok();
+    }
+    orch(&cluster, "alert silence --match instance=n1 --for 1h --at 02:40")
+        .ok()
+        .says(&["T02:40:00"]);
+    orch(&cluster, "alert silence --match instance!=n1 --for 1h")
+        .says(&["could match every alert"]);
+    orch(&cluster, &format!("alert put {}", file("rules.yaml", RULES))).ok();
+    let nth = |path: &str, at: usize| {
+        wait_until(path, LONG, || webhook.messages(path).get(at).cloned().ok_or_else(String::new))
+    };
+
+    let trigger = nth("/pager", 0);
+    assert_eq!(
+        [&trigger["routing_key"], &trigger["event_action"], &trigger["payload"]["severity"]],
+        ["hush-key", "trigger", "critical"]
+    );
+    assert_eq!(
+        trigger["client_url"],
+        format!("http://{}/ui/alerts", cluster.api_address("s1").trim_start_matches("http://"))
+    );
+    let alias = nth("/opsgenie", 0)["alias"].as_str().unwrap().to_owned();
+    assert!(nth("/teams", 0).to_string().contains(r#""https://orch.example/ui/alerts""#));
+    wait_for_text("to a@example.com b@example.com", || mail.log());
+    assert!(!mail.log().contains("from [127.0.0.1]"), "{}", mail.log());
+    wait_for_text("550 for gone@example.com", || orch(&cluster, "status").stdout);
+    wait_for_text("429; retrying after 5m", || orch(&cluster, "status").stdout);
+    let summary = |at: usize| nth("/again", at)["commonAnnotations"]["summary"].clone();
+    assert_ne!(summary(0), summary(3));
+
+    orch(&cluster, "alert rm rules").ok();
+    let resolve = nth("/pager", 1);
+    assert_eq!(
+        [&resolve["event_action"], &resolve["dedup_key"]],
+        [&"resolve".into(), &trigger["dedup_key"]]
+    );
+    nth(&format!("/{alias}/close"), 0);
+    assert_eq!([webhook.messages("/busy").len(), webhook.messages("/none").len()], [1, 0]);
 }

@@ -38,6 +38,8 @@ use super::user::{self, UserRequest, UserState};
 
 /// How many nodes.
 pub const HOSTS: u64 = 4;
+/// Their class.
+pub const CLASS: &str = "worker";
 /// Interval of checks of the running tasks.
 const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval of checks whether the cluster has converged.
@@ -195,6 +197,7 @@ impl Fleet {
                 .into(),
             runtime: agent::RuntimeChoice::Docker,
             address: ip.to_string(),
+            class: CLASS.to_owned(),
             secrets_dir: Some(node.dir.join(MEMORY_DIR)),
             port_range: (20_000, 20_100),
             resources: ResourceOverrides {

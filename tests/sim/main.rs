@@ -11,6 +11,7 @@
 mod access;
 mod administrator;
 mod agents;
+mod automation;
 mod autoscale;
 mod random;
 mod cluster;
@@ -265,6 +266,7 @@ impl TotalCounts {
             .chain(declared::EXPECTED)
             .chain(pipeline::EXPECTED)
             .chain(volumes::EXPECTED)
+            .chain([automation::EXPECTED])
             .chain(run::EXPECTED_RARELY.into_iter().filter(|_| with_rare));
         expected.filter(|what| !self.0.contains_key(*what)).collect()
     }

@@ -1,4 +1,5 @@
-//! The world outside the cluster: a webhook and a Git server, which are slow and sometimes fail.
+//! The world outside the cluster: a webhook and a Git server, which are slow and sometimes fail,
+//! and the provider of a pool.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -15,6 +16,8 @@ use tokio::time::sleep;
 use super::random::{below, between};
 
 pub const WEBHOOK: &str = "https://chat.example/hook";
+/// The provider of a pool whose hosts all keep running their replicas.
+pub const PROVIDER: &str = "https://hosts.example/scale";
 pub const REPOSITORY: &str = "https://git.example/shop.git";
 /// How often one message fails at most: less often than a server tries.
 const FAILURES_MAX: u64 = 2;
@@ -70,6 +73,14 @@ impl Egress for Outside {
             if request.url.starts_with(REPOSITORY) {
                 return Ok(self.serve_git(request.body.unwrap_or_default()).await);
             }
+            if request.url == PROVIDER {
+                let call: Value = serde_json::from_slice(&request.body.unwrap()).unwrap();
+                assert!(
+                    call["stop"].as_array().unwrap().is_empty(),
+                    "a host with running replicas is deleted: {call}"
+                );
+                return Ok(EgressResponse::new(http::Response::new("")));
+            }
             assert_eq!((request.method.as_str(), request.url.as_str()), ("POST", WEBHOOK));
             sleep(between(1, 500)).await;
             let is_accepted = self.accept(request.body.unwrap());
@@ -83,7 +94,7 @@ impl Egress for Outside {
         })
     }
 
-    fn send_mail(&self, _: Mail, _: Loopback) -> BoxFuture<'_, Result<(), EgressError>> {
+    fn send_mail(&self, _: Mail, _: Loopback) -> BoxFuture<'_, Result<Vec<String>, EgressError>> {
         panic!("no receiver of the simulation takes mail")
     }
 }

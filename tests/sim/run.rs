@@ -281,6 +281,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     if autoscales {
         autoscale::end(&mut cluster);
     }
+    let automated = super::automation::run(&mut cluster);
     let happened = fleet.end(&mut cluster);
     let delivered = notifications::check(&mut cluster);
     cluster
@@ -310,6 +311,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     counts.insert("clusters whose time was set", was_set.into());
     counts.insert("alerts delivered", delivered);
     counts.insert("autoscaled services", autoscales.into());
+    counts.insert(super::automation::EXPECTED, automated.into());
     counts.insert("messages consumed", messages);
     counts.insert("syncs of sources", syncs);
     counts.insert("tasks of frameworks", launched);

@@ -1,6 +1,7 @@
-//! Files with policies or alert rules, and quotas, subjects and receipts as the command line has them.
+//! Files with policies or alert rules, and the command line's quotas, subjects, receipts and matchers.
 
 use orch::jobfile::{self, Format};
+use orch::model::matcher::LabelMatcher;
 use orch::model::quota::parse_pairs;
 use orch::model::subject;
 use orch::model::topic::Receipt;
@@ -19,6 +20,9 @@ pub fn feed(data: &[u8]) {
         }
         if let Some((a, b)) = text.split_once(' ').filter(|(_, b)| subject::is_literal(b)) {
             assert_eq!(subject::matches(a, b), subject::overlap(b, a));
+        }
+        if let Ok(matcher) = text.parse::<LabelMatcher>() {
+            assert_eq!(matcher.to_string().parse(), Ok(matcher));
         }
         for (measure, amount) in parse_pairs(&text).unwrap_or_default() {
             assert!(amount.is_none_or(|amount| measure.read(amount).is_ok()));

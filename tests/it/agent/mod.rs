@@ -124,6 +124,7 @@ pub fn image(name: &str) -> TaskRuntime {
 pub fn service(id: u64, tasks: Vec<TaskSpec>) -> Assignment {
     let spec = JobSpec::new("web".parse().unwrap(), JobKind::Service { replicas: 1 }, tasks);
     Assignment {
+        is_canary: false,
         id: AllocId(id),
         version: 1,
         index: 0,

@@ -1,8 +1,10 @@
 //! What begins, keeps and ends alerts, and what is refused.
 
 use orch::jobfile::Format;
+use orch::model::node::{Node, NodeState};
 use orch::series::names::NODE_CPU_USED;
 use orch::server::alerts::read_rule_file;
+use orch::state::Command;
 
 use super::harness::RuleHarness;
 
@@ -57,12 +59,45 @@ fn alerts_wait_five_minutes_for_a_late_node() {
     let mut rules =
         RuleHarness::new(None, &file("{ alert: A, expr: load }, { alert: B, expr: sum(load) }"));
     for (node, reports) in [("late", "1"), ("punctual", "1 1 1 1 1 1 1")] {
+        rules.apply(Command::RegisterNode { spec: Node::example(node).spec });
         rules.series("load", &[("instance", node)], "1");
         rules.series(NODE_CPU_USED, &[("instance", node)], reports);
     }
     for (minute, firing) in [(0, 3), (2, 2), (4, 2), (6, 0)] {
         rules.evaluate(minute);
         assert_eq!(rules.firing(), firing, "minute {minute}");
+    }
+}
+
+#[test]
+fn alerts_wait_for_a_lost_node_until_it_is_removed() {
+    let mut rules =
+        RuleHarness::new(None, &file("{ alert: A, expr: load }, { alert: B, expr: sum(load) }"));
+    let spec = Node::example("n1").spec;
+    let (node, agent_id) = (spec.name.clone(), spec.agent_id);
+    rules.apply(Command::RegisterNode { spec });
+    for name in ["load", NODE_CPU_USED] {
+        rules.series(name, &[("instance", "n1")], "1");
+    }
+    rules.evaluate(0);
+    let (state, reason) = (NodeState::Lost, "silent".into());
+    rules.apply(Command::SetNodeState { node: node.clone(), agent_id, state, reason });
+    assert!(rules.evaluate(600).1.ends_with("run: orch node remove n1") && rules.firing() == 2);
+    rules.apply(Command::RemoveNode { node });
+    assert_eq!((rules.evaluate(3).1, rules.firing()), (String::new(), 0));
+}
+
+#[test]
+fn only_the_names_of_measured_series_are_reserved_and_only_for_projects() {
+    for (project, name, is_accepted) in [
+        (Some("shop"), "node_boot_time", true),
+        (Some("shop"), "node_load1", false),
+        (None, "node_load1", true),
+    ] {
+        let id = (project.map(|name| name.parse().unwrap()), "rules".to_owned());
+        let read =
+            read_rule_file(&file(&format!("{{ record: {name}, expr: up }}")), Format::Yaml, id);
+        assert_eq!(read.is_ok(), is_accepted, "{project:?} {name}");
     }
 }
 

@@ -74,8 +74,9 @@ impl RuleHarness {
         this
     }
 
-    fn apply(&mut self, command: Command) {
-        let stamp = Stamp { index: self.state.stamp().index + 1, at: Timestamp(1) };
+    pub(super) fn apply(&mut self, command: Command) {
+        let stamp =
+            Stamp { index: self.state.stamp().index + 1, at: Timestamp(at(1).unsigned_abs()) };
         self.state.apply(stamp, &command.into()).reply.unwrap();
     }
 

@@ -2,6 +2,7 @@
 
 mod advice;
 mod bounds;
+mod canaries;
 mod incidents;
 mod measured;
 mod node_exporter;

@@ -46,3 +46,27 @@ fn services_follow_their_load_and_a_request_waits_for_the_first_replica() {
     let (status, text) = runtime.block_on(get(&client, "http://web.example/")).unwrap();
     assert_eq!(status, 200, "{text}");
 }
+
+#[test]
+fn a_proxy_counts_until_it_signs_off_or_is_removed() {
+    let mut cluster = Cluster::start(1);
+    for name in ["p1", "p2", "p3"] {
+        cluster.proxy(name, &[]);
+    }
+    let is_up = |cluster: &Cluster, expected: &[&str]| {
+        wait_until(&format!("{expected:?}"), LONG, || {
+            let text = cluster.api().get("/metrics").text();
+            let found: Vec<_> =
+                text.lines().filter_map(|line| line.strip_prefix("orch_proxy_up")).collect();
+            if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+    };
+    is_up(&cluster, &[r#"{proxy="p1"} 1"#, r#"{proxy="p2"} 1"#, r#"{proxy="p3"} 1"#]);
+    cluster.kill("p1");
+    cluster.stop("p2");
+    cluster.orch(&["proxy", "rm", "p3"]).code(4).says(&["still reports"]);
+    is_up(&cluster, &[r#"{proxy="p1"} 0"#, r#"{proxy="p3"} 1"#]);
+    cluster.orch(&["proxy", "status"]).ok().says(&["orch proxy rm p1"]);
+    cluster.orch(&["proxy", "rm", "p1"]).ok();
+    is_up(&cluster, &[r#"{proxy="p3"} 1"#]);
+}

@@ -25,6 +25,23 @@ command: [sleep, '600']
 ports: { http: auto }
 resources: { cpu: 0.05, memory: 16Mi }
 ";
+/// Announces more than it sends.
+const TRUNCATING: &str = r#"job: web
+replicas: 1
+command:
+  - /usr/bin/python3
+  - -c
+  - |
+    import http.server, os
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 5000\r\n\r\nshort")
+    address = (os.environ["ORCH_HOST"], int(os.environ["PORT_HTTP"]))
+    http.server.socketserver.TCPServer(address, Handler).serve_forever()
+ports: { http: auto }
+readiness: { tcp: http, interval: 200ms }
+resources: { cpu: 0.05, memory: 64Mi }
+"#;
 
 #[test]
 fn a_check_finds_failures_that_retries_hide_and_passes_a_good_version() {
@@ -55,4 +72,14 @@ fn a_check_finds_failures_that_retries_hide_and_passes_a_good_version() {
     assert!(!load.is_finished(), "a client has seen an error");
     cluster.orch(&["deploy", "promote", "web"]).ok();
     cluster.orch(&["deploy", "status", "web", "-w"]).ok();
+
+    let client = browser(&cluster, &["web.example"], &[proxy]);
+    runtime.spawn(async move {
+        loop {
+            drop(get(&client, URL).await);
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    });
+    let truncating = cluster.job_file(&format!("{TRUNCATING}{STEPS}  checks: {{ errors: 5% }}"));
+    cluster.orch(&["run", &truncating]).code(1).says(&["error rate", "reverted to version"]);
 }

@@ -214,6 +214,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
         &[
             "DELETE /v1/certificates/{host}",
             "DELETE /v1/nodes/{name}",
+            "DELETE /v1/proxies/{name}",
             "POST /v1/certificate-orders/retry",
             "POST /v1/certificates",
             "POST /v1/nodes/{name}/drain",

@@ -58,6 +58,7 @@ impl JobHistory {
                 releases::check(index, before, now);
                 quotas::check(index, before, now);
                 autoscale::check(index, before, now);
+                crate::automation::check(index, before, now);
             }
         }
         runs::times(index, now, &mut self.fired);

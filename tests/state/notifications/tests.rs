@@ -7,6 +7,7 @@ use crate::limits::{NOTIFICATION_ALERTS_MAX, RECEIVER_RESOLVED_MAX};
 use crate::model::alert::{Alert, AlertId};
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind, Silence};
 use crate::model::time::{Millis, Timestamp};
+use crate::state::format::FOURTH;
 use crate::testing;
 use crate::{Command, Stamp, State, snapshot};
 
@@ -31,6 +32,10 @@ struct Fixture(State);
 
 impl Fixture {
     fn new(project: Option<&str>) -> Self {
+        Self::with_filters(project, &[])
+    }
+
+    fn with_filters(project: Option<&str>, filters: &[&str]) -> Self {
         let project = project.map(|name| name.parse().unwrap());
         let put = NotificationChange::PutReceiver(Arc::new(Receiver {
             id: ReceiverId { project, name: "ops".parse().unwrap() },
@@ -38,12 +43,14 @@ impl Fixture {
             sealed: Default::default(),
             local: false,
             matchers: Default::default(),
+            filters: filters.iter().map(|text| text.parse().unwrap()).collect(),
             group_by: vec!["alertname".into()],
             group_wait: Millis::from_secs(5),
             group_interval: Millis::from_secs(30),
             repeat_interval: Millis::from_secs(1000),
         }));
         let mut fixture = Self(State::default());
+        fixture.0.apply(stamp(0), &Command::RaiseFormat { format: FOURTH }.into()).reply.unwrap();
         fixture.apply(0, put);
         fixture
     }
@@ -66,14 +73,7 @@ impl Fixture {
 
     fn due(&self, second: u64) -> Option<Notification> {
         let (queue, now) = (self.queue(), at(second));
-        queue
-            .due(
-                &|alert| {
-                    queue.receiver.is_suppressed(alert, self.0.suppression(alert, now).as_ref())
-                },
-                now,
-            )
-            .ok()
+        queue.due(&|alert| self.0.is_suppressed(queue, alert, now), now).ok()
     }
 
     fn record(&mut self, second: u64, result: super::DeliveryResult) {
@@ -149,14 +149,13 @@ fn a_silence_passes_the_resolution_of_a_delivered_alert_and_its_end_sends_what_f
 }
 
 #[test]
-fn a_project_gets_only_its_alerts_and_only_the_cluster_inhibits_them() {
+fn a_project_gets_only_its_alerts_and_inhibits_none() {
+    let mut ops = Fixture::with_filters(None, &["project!=lab"]);
+    testing::fire_alert(&mut ops.0, stamp(0), &alert("NodeLost", 1, Some("lab")));
+    ops.fire(0, "Down", 2);
     let mut shop = Fixture::new(Some("shop"));
-    testing::fire_alert(&mut shop.0, stamp(0), &alert("Down", 1, Some("shop")));
-    shop.fire(0, "NodeLost", 2);
-    assert_eq!(shop.deliver(10), "");
-    shop.resolve(11, "NodeLost", 2);
-    testing::fire_alert(&mut shop.0, stamp(11), &alert("NodeLost", 3, Some("lab")));
-    assert_eq!([130, 131, 199].map(|second| shop.deliver(second)), ["", "+1", ""]);
+    shop.fire(0, "Down", 2);
+    assert_eq!([ops.deliver(10), shop.deliver(10)], ["+2", ""]);
 }
 
 #[test]
@@ -195,10 +194,68 @@ fn queues_and_notifications_are_bounded() {
 }
 
 #[test]
-fn a_project_learns_that_a_lost_node_took_its_job_down() {
-    let mut fixture = Fixture::new(Some("default"));
-    fixture.fire(1, "NodeLost", 1);
-    testing::fire_alert(&mut fixture.0, stamp(1), &alert("JobDown", 2, Some("default")));
-    testing::fire_alert(&mut fixture.0, stamp(1), &alert("CrashLoop", 3, Some("default")));
-    assert_eq!([fixture.deliver(10), fixture.deliver(11)], ["+2", ""]);
+fn a_lost_node_inhibits_only_for_receivers_that_get_node_lost_and_never_a_job_that_is_down() {
+    for (project, filters, is_silenced, expected) in [
+        (None, &[][..], false, "+1+2+4"),
+        (None, &["alertname!=NodeLost"][..], false, "+2+3+4"),
+        (None, &[][..], true, "+2+3+4"),
+        (Some("default"), &[][..], false, "+2+3+4"),
+    ] {
+        let mut fixture = Fixture::with_filters(project, filters);
+        if is_silenced {
+            let silence = Arc::new(Silence { alert: "NodeLost".into(), ..Silence::default() });
+            fixture.apply(0, NotificationChange::PutSilence(silence, Millis::from_secs(100)));
+        }
+        fixture.fire(1, "NodeLost", 1);
+        for (name, number) in [("JobDown", 2), ("CrashLoop", 3), ("HostGone", 4)] {
+            let mut one = Alert::clone(&alert(name, number, Some("default")));
+            one.labels.extend((number == 4).then(|| ("state".into(), "lost".into())));
+            testing::fire_alert(&mut fixture.0, stamp(number), &Arc::new(one));
+        }
+        let sent: String = (10..15).map(|second| fixture.deliver(second)).collect();
+        assert_eq!(sent, expected, "{project:?} {filters:?}");
+    }
+}
+
+#[test]
+fn the_last_resolution_of_a_group_says_if_a_silenced_alert_still_fires() {
+    let mut ops = Fixture::new(None);
+    ops.fire(0, "Down", 1);
+    ops.fire(0, "Down", 2);
+    ops.deliver(5);
+    let silence = Arc::new(Silence { alert: "Down".into(), ..Silence::default() });
+    ops.apply(6, NotificationChange::PutSilence(silence, Millis::from_secs(100)));
+    for (number, has_suppressed) in [(1, true), (2, false)] {
+        ops.resolve(7, "Down", number);
+        assert_eq!(ops.due(7).unwrap().has_suppressed, has_suppressed);
+    }
+}
+
+#[test]
+fn filters_are_those_of_alertmanager() {
+    for (filter, expected) in [
+        ("instance!=n1", ""),
+        ("instance=~n1|n2", "+1"),
+        (r#"instance =~ "n\d+""#, "+1"),
+        ("instance=~n", ""),
+        ("instance!~n2.*", "+1"),
+        ("absent!=a", "+1"),
+        ("absent=~.+", ""),
+    ] {
+        let mut ops = Fixture::with_filters(None, &[filter]);
+        ops.fire(0, "Down", 1);
+        assert_eq!(ops.deliver(5), expected, "{filter}");
+    }
+}
+
+#[test]
+fn a_silence_needs_no_name_and_can_begin_later() {
+    let mut ops = Fixture::new(None);
+    let filters = vec!["instance=~n.*".parse().unwrap()];
+    let silence = Arc::new(Silence { filters, starts_at: Some(at(100)), ..Silence::default() });
+    ops.apply(0, NotificationChange::PutSilence(silence, Millis::from_secs(100)));
+    ops.fire(0, "Down", 1);
+    assert_eq!(ops.deliver(5), "+1");
+    ops.fire(100, "Slow", 2);
+    assert_eq!([199, 200].map(|second| ops.deliver(second)), ["", "+2"]);
 }

@@ -61,6 +61,7 @@ use crate::state::ownership::NameAction;
 use crate::state::policies::PolicyChange;
 use crate::state::pools::PoolChange;
 use crate::state::projects::ProjectChange;
+use crate::state::proxies::ProxyChange;
 use crate::state::roles::RoleChange;
 use crate::state::runs::{HookSecret, RunChange, RunSelection, RunVerb};
 use crate::state::secrets::{Resealed, SecretChange};
@@ -133,7 +134,17 @@ pub(super) fn later_commands() -> Vec<Command> {
         VolumeChange::Removed { id: id.clone(), copy: copy.clone() },
         VolumeChange::Reset { id, copies: vec![copy] },
     ];
-    changes.map(Command::from).into()
+    let name = || "n1".parse::<crate::model::name::NodeName>().unwrap();
+    let receiver =
+        crate::model::notification::ReceiverId { project: None, name: "ops".parse().unwrap() };
+    let others = [
+        ProxyChange::Report(name(), Vec::new()).into(),
+        ProxyChange::SetState(name(), crate::model::node::NodeState::Lost).into(),
+        ProxyChange::Remove(name()).into(),
+        Command::SetNodeFault { node: name(), fault: Some("full".into()) },
+        NotificationChange::RecordPartial(receiver, 1, Vec::new(), "550".into()).into(),
+    ];
+    changes.map(Command::from).into_iter().chain(others).collect()
 }
 
 #[test]
@@ -213,6 +224,7 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<TopicOp>(),
         variants_of::<Settlement>(),
         variants_of::<VolumeChange>(),
+        variants_of::<ProxyChange>(),
     ];
     let missing: Vec<_> = all.iter().flatten().filter(|name| !found.contains(*name)).collect();
     assert!(

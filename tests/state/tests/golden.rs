@@ -150,7 +150,11 @@ fn options_are_read_back_and_need_format_2() {
         addresses: [("http".parse().unwrap(), address)].into(),
         healthchecks: vec![HealthCheck::new(Probe::Command { command: vec!["check".into()] })],
         readiness: vec![HealthCheck::new(Probe::Tcp { port: "http".parse().unwrap() })],
-        metrics: Some(MetricsSource { port: "http".parse().unwrap(), path: "/m".into() }),
+        metrics: Some(MetricsSource {
+            port: "http".parse().unwrap(),
+            path: "/m".into(),
+            job: None,
+        }),
         logs: LogRetention { keep: Some(Millis(60_000)), size: Some(1 << 20) },
         network: NetworkMode::Host,
         networks: [(

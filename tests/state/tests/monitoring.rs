@@ -35,6 +35,7 @@ fn receiver(project: Option<ProjectName>, name: &str) -> Arc<Receiver> {
         sealed: RawBytes(vec![1]),
         local: false,
         matchers: Default::default(),
+        filters: Vec::new(),
         group_by: vec!["alertname".into()],
         group_wait: Millis(1),
         group_interval: Millis(2),

@@ -1,0 +1,66 @@
+//! The series of canaries, and `job` and `up` as public rules expect them.
+
+use super::measured::{ask, wait_for};
+use crate::support::Cluster;
+
+/// Without a page, its metrics can't be read.
+fn service(name: &str, page: Option<&str>, more: &str) -> String {
+    let write = page.map(|page| format!("echo {page} >w/metrics; ")).unwrap_or_default();
+    format!(
+        "job: {name}\ncommand: [sh, -c, 'mkdir -p w; {write}exec busybox httpd -f -p $PORT -h w']\n\
+         ports: {{ http: auto }}\nresources: {{ cpu: 0.05, memory: 16Mi }}\n{more}\n"
+    )
+}
+
+fn checked(name: &str, page: Option<&str>) -> String {
+    let query = format!("max(app_broken{{orch_job=\"{name}\"}}) < 1");
+    let update = format!(
+        "canary: 1, min_healthy: 0s, steps: [{{ check: 5s }}], checks: {{ query: '{query}' }}"
+    );
+    service(name, page, &format!("replicas: 1\nmetrics: http\nupdate: {{ {update} }}"))
+}
+
+#[test]
+fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has_up_0() {
+    let cluster = Cluster::single("process");
+    let names = ["bad", "good", "mute"];
+    for name in names {
+        cluster.run(&checked(name, Some("app_broken 0")));
+    }
+    for (name, page) in names.into_iter().zip([Some("app_broken 1"), Some("app_broken 0.5"), None])
+    {
+        cluster.submit(&checked(name, page));
+    }
+    cluster.submit(&service(
+        "db",
+        Some("members 1"),
+        "replicas: 2\nmetrics: { port: http, job: pg }",
+    ));
+    cluster.submit(&service(
+        "big",
+        None,
+        "replicas: 1\nmetrics: http\nplacement: { max_per_node: 1 }",
+    ));
+    cluster.orch(&["scale", "big=2"]).ok();
+
+    let http = cluster.api();
+    wait_for(&http, r#"sum without (instance) (members{job="pg"}) == 2"#);
+    wait_for(&http, r#"up{job="pg", instance="n1:db.1"} == 1"#);
+    wait_for(&http, r#"up{name="default/big.1", job="default/big.1/big"} == 0"#);
+    wait_for(&http, r#"app_broken{orch_canary="true"} == 1"#);
+    let rules = "groups: [{ name: g, rules: [{ alert: A, expr: 'app_broken{job=\"app\"}' }, \
+                 { alert: B, expr: 'sum without (instance) (members)' }] }]";
+    let path = cluster.path().join("rules.yaml");
+    std::fs::write(&path, rules).unwrap();
+    let put = cluster.orch(&["alert", "put", &path.display().to_string()]).ok();
+    assert!(!put.says(&["set metrics.job: app"]).to_string().contains("B: "));
+
+    let status = |name: &str| {
+        cluster.orch(&["events", "--since", "1h"]).to_string()
+            + &cluster.orch(&["deploy", "status", name]).to_string()
+    };
+    crate::notifications::wait_for_text("the comparison of the query is false", || status("bad"));
+    wait_for(&http, r#"app_broken{orch_job="good", orch_canary=""} == 0.5"#);
+    crate::notifications::wait_for_text("no samples of the canary mute.0 on n1", || status("mute"));
+    assert!(ask(&http, r#"app_broken{orch_canary=""} == 1"#).is_empty());
+}
