@@ -46,6 +46,7 @@ pub const PAGES: &[Page] = pages![
     "monitoring"
     "anomalies"
     "autoscaling"
+    "automation"
     "alerts"
     "jobs"
     "scheduling"
