@@ -188,13 +188,14 @@ impl ResponseGuard {
                 Ok(frame) => frame.trailers_ref().is_some_and(is_grpc_error),
                 Err(error) => !self.is_ended_by(error) && !error.is_user(),
             };
-        if let Some(counted) = self.counted.take_if(|_| has_failed) {
-            counted.revoke();
+        if let Some(mut counted) = self.counted.take_if(|_| has_failed) {
+            counted.is_error = true;
         }
     }
 
     /// The response is complete: its connection can be reused.
-    fn end(self) {
+    fn end(mut self) {
+        self.counted.iter_mut().for_each(|counted| counted.is_error = false);
         let replica = &self.replica_guard.replica;
         match self.source {
             UpstreamConn::Http1(conn, Some(thread)) => replica.release(thread, conn),
@@ -232,9 +233,11 @@ impl ResponseBody {
         Self::Proxied(body, Some(Box::new(held)))
     }
 
-    /// Makes it an error of a deployment's check if the replica breaks it off.
-    pub(super) fn revoke_on_error(&mut self, counted: CountedSuccess) {
-        if let Self::Proxied(_, Some(held)) = self {
+    /// Makes it an error of a deployment's check if the replica breaks it off, or if it does not
+    /// reach its announced length.
+    pub(super) fn revoke_on_error(&mut self, mut counted: CountedSuccess) {
+        if let Self::Proxied(body, Some(held)) = self {
+            counted.is_error = body.size_hint().exact().is_some();
             held.counted = Some(counted);
         }
     }

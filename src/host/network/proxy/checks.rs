@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use http::{HeaderMap, Response};
 use tokio::sync::Notify;
@@ -19,7 +20,33 @@ use crate::services::ServiceCatalog;
 /// `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
 const GRPC_SERVER_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
-type SharedCounts = Arc<Mutex<AttemptCounts>>;
+/// An attempt that has had no response for this long counts as an error until it has one.
+const OVERDUE_AFTER: Duration = Duration::from_secs(10);
+
+/// The attempts on one version.
+#[derive(Debug, Default)]
+struct VersionAttempts {
+    ended: AttemptCounts,
+    /// The number of those without a response, by their start.
+    open: BTreeMap<Instant, u64>,
+}
+
+impl VersionAttempts {
+    fn close(&mut self, began: Instant) -> &mut AttemptCounts {
+        if let Some(count) = self.open.remove(&began).filter(|count| *count > 1) {
+            self.open.insert(began, count - 1);
+        }
+        &mut self.ended
+    }
+
+    fn counts(&self, now: Instant) -> AttemptCounts {
+        let overdue = self.open.iter().take_while(|(began, _)| **began + OVERDUE_AFTER <= now);
+        let errors = self.ended.errors + overdue.map(|(_, count)| count).sum::<u64>();
+        AttemptCounts { errors, ..self.ended.clone() }
+    }
+}
+
+type SharedCounts = Arc<Mutex<VersionAttempts>>;
 /// Project, job and round.
 type CheckKey = (String, String, u64);
 
@@ -83,7 +110,7 @@ impl CheckTable {
             project: project.clone(),
             job: job.clone(),
             round: *round,
-            versions: versions.each_ref().map(|counts| lock(counts).clone()),
+            versions: versions.each_ref().map(|counts| lock(counts).counts(Instant::now())),
         });
         all.collect()
     }
@@ -93,11 +120,11 @@ impl CheckTable {
 #[derive(Debug, Default)]
 pub(super) struct CheckRecorder {
     is_connected: AtomicBool,
-    counts: Mutex<Weak<Mutex<AttemptCounts>>>,
+    counts: Mutex<Weak<Mutex<VersionAttempts>>>,
 }
 
 impl CheckRecorder {
-    fn connect(&self, to: Weak<Mutex<AttemptCounts>>) {
+    fn connect(&self, to: Weak<Mutex<VersionAttempts>>) {
         let mut counts = lock(&self.counts);
         *counts = to;
         self.is_connected.store(true, Relaxed);
@@ -111,7 +138,9 @@ impl CheckRecorder {
         let weak = lock(&self.counts);
         let counts = weak.upgrade();
         self.is_connected.store(counts.is_some(), Relaxed);
-        AttemptGuard(counts.map(|counts| (counts, Instant::now())))
+        let began = Instant::now();
+        counts.iter().for_each(|counts| *lock(counts).open.entry(began).or_default() += 1);
+        AttemptGuard(counts.map(|counts| (counts, began)))
     }
 }
 
@@ -124,8 +153,8 @@ impl AttemptGuard {
     pub(super) fn succeed(mut self) -> Option<CountedSuccess> {
         let (counts, began) = self.0.take()?;
         let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
-        lock(&counts).record(micros);
-        Some(CountedSuccess { counts, micros })
+        lock(&counts).close(began).record(micros);
+        Some(CountedSuccess { counts, micros, is_error: false })
     }
 
     /// Counts a response by its status. Its body may still fail.
@@ -137,7 +166,9 @@ impl AttemptGuard {
 
     /// Counts nothing: the attempt says nothing about the replica.
     pub(super) fn discard(mut self) {
-        self.0.take();
+        if let Some((counts, began)) = self.0.take() {
+            lock(&counts).close(began);
+        }
     }
 }
 
@@ -152,19 +183,22 @@ pub(super) fn is_grpc_error(headers: &HeaderMap) -> bool {
 pub(super) struct CountedSuccess {
     counts: SharedCounts,
     micros: u32,
+    /// Whether an error takes its place when it is dropped.
+    pub(super) is_error: bool,
 }
 
-impl CountedSuccess {
-    /// Counts an error in its place.
-    pub(super) fn revoke(self) {
-        lock(&self.counts).revoke(self.micros);
+impl Drop for CountedSuccess {
+    fn drop(&mut self) {
+        if self.is_error {
+            lock(&self.counts).ended.revoke(self.micros);
+        }
     }
 }
 
 impl Drop for AttemptGuard {
     fn drop(&mut self) {
-        if let Some((counts, _)) = &self.0 {
-            lock(counts).errors += 1;
+        if let Some((counts, began)) = &self.0 {
+            lock(counts).close(*began).errors += 1;
         }
     }
 }
@@ -184,8 +218,15 @@ mod tests {
             let response = Response::builder().status(status).header("grpc-status", grpc);
             recorder.begin().finish(&response.body(()).unwrap());
         }
-        let seen = lock(&counts).clone();
-        assert_eq!((seen.errors, seen.total()), (3, 5));
+        let hanging = recorder.begin();
+        let seen = |later| lock(&counts).counts(Instant::now() + later);
+        assert_eq!((seen(Duration::ZERO).errors, seen(Duration::ZERO).total()), (3, 5));
+        assert_eq!(seen(OVERDUE_AFTER).errors, 4);
+        let mut late = hanging.succeed().unwrap();
+        assert_eq!(seen(OVERDUE_AFTER).errors, 3);
+        late.is_error = true;
+        drop(late);
+        assert_eq!((seen(Duration::ZERO).errors, seen(Duration::ZERO).total()), (4, 6));
         drop(counts);
         assert!(recorder.begin().0.is_none() && !recorder.is_connected.load(Relaxed));
     }
