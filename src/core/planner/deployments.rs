@@ -91,6 +91,10 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
     }
     if waiting && let Some(since) = promotable_since(pass.state, pass.inputs.now, job, deployment) {
         if let Some(Promotion::After(after)) = job.spec().update.strategy.promotion() {
+            let state = pass.state;
+            if state.live_of(id).any(|one| job.runs_current(one.version) && pass.is_suspect(one)) {
+                return false;
+            }
             if since + after <= pass.inputs.now {
                 let deployment = deployment.id;
                 pass.plan.commands.push(Command::PromoteDeployment { deployment });

@@ -20,6 +20,7 @@ mod deployments;
 mod drain;
 mod incremental;
 mod liveness;
+mod mass_loss;
 pub mod offers;
 mod pass;
 pub mod pools;
@@ -39,6 +40,7 @@ mod runs;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::incremental::Planner;
+pub use self::mass_loss::MassLoss;
 use self::pass::Pass;
 pub use self::pass::{node_reservation, plan, plan_with};
 pub use self::replacements::{NodeImages, PrefetchStatus, Replacement, Replacements};
@@ -69,6 +71,8 @@ pub struct PlanInputs {
     pub last_heartbeat: BTreeMap<NodeName, Timestamp>,
     /// A node without heartbeats for longer is lost.
     pub node_timeout: Millis,
+    /// Ready nodes that miss heartbeats: their replicas may or may not be as the state says.
+    pub suspect: BTreeSet<NodeName>,
     /// Replacements that are being prepared; none: all images are where they are needed.
     pub replacements: Option<Replacements>,
 }

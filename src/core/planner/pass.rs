@@ -12,7 +12,7 @@ use super::{
     runs,
 };
 use crate::limits::STOPS_PER_COMMAND_MAX;
-use crate::model::allocation::{Desired, StopReason};
+use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId, NodeName};
@@ -20,6 +20,8 @@ use crate::model::node::Node;
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Command, Job, State};
+
+const SUSPECT_RECHECK_DELAY: Millis = Millis::from_secs(1);
 
 /// State shared by the planners of one pass.
 pub(super) struct Pass<'s> {
@@ -55,6 +57,15 @@ impl<'s> Pass<'s> {
             }
             Err(refusals) => Err(refusals),
         }
+    }
+
+    /// Whether an allocation's node misses heartbeats. No event announces the end of that.
+    pub(super) fn is_suspect(&mut self, alloc: &Allocation) -> bool {
+        let is_suspect = self.inputs.suspect.contains(&alloc.node);
+        if is_suspect {
+            self.plan.schedule_replan(self.inputs.now + SUSPECT_RECHECK_DELAY);
+        }
+        is_suspect
     }
 
     pub(super) fn stop(&mut self, alloc: AllocId, reason: StopReason) {
@@ -157,6 +168,7 @@ pub fn plan_with(
         pass.plan.job_replan_at.extend(pass.plan.replan_at.take().map(|at| ((*id).clone(), at)));
     }
     pass.plan.replan_at = cluster_replan_at;
+    super::mass_loss::delay_replacements(&mut pass);
     pass.retain_replacements(&jobs);
     drain::plan(&mut pass);
     for (id, job) in &jobs {

@@ -9,7 +9,7 @@ use super::scheduler::explain_replica;
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, Promotion, UpdateOrder, UpdateStrategy};
-use crate::model::name::JobId;
+use crate::model::name::{JobId, NodeName};
 use crate::model::reason::legacy;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
@@ -221,6 +221,10 @@ fn current_wait(
                 let then = "the old replicas are stopped".to_owned();
                 return PendingCondition { what, since: at, until: Some(at + keep_old), then };
             }
+            _ if let Some(node) = skipped_nodes(state, job).first() => (
+                format!("node {node} to take new work: orch node status {node}"),
+                deployment.progress_at,
+            ),
             _ => {
                 let what = if progress.old > 0 {
                     "old replicas to stop"
@@ -232,6 +236,16 @@ fn current_wait(
         },
     };
     PendingCondition { what, since, until, then }
+}
+
+/// The nodes that keep an old version of a system job because they take no new work.
+pub fn skipped_nodes<'s>(state: &'s State, job: &Job) -> Vec<&'s NodeName> {
+    let id = job.spec().id();
+    let all =
+        (job.spec().kind == JobKind::System).then(|| state.live_of(&id)).into_iter().flatten();
+    let old = all.filter(|alloc| alloc.is_active() && !job.runs_current(alloc.version));
+    let nodes = old.filter_map(|alloc| state.node(&alloc.node));
+    nodes.filter(|node| !node.is_schedulable()).map(|node| &node.name).collect()
 }
 
 /// The first replica that is not updated, and its current allocation.

@@ -18,6 +18,7 @@ use super::scheduler::{
 use crate::limits::{
     OVERDUE_MS, PLACEMENTS_PER_COMMAND_MAX, REQUEST_BYTES_MAX, STOPS_PER_COMMAND_MAX,
 };
+use crate::model::allocation::StopReason;
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::{Millis, Timestamp};
@@ -136,6 +137,7 @@ pub(super) fn place<'s>(
         size_bytes: 0,
         unplaceable: BTreeSet::new(),
         victims: BTreeMap::new(),
+        stalled_gangs: Vec::new(),
     };
     let guaranteed = queues.extract_if(.., |name, _| {
         state.projects().get(name).is_some_and(|project| !project.settings.guaranteed.is_empty())
@@ -149,6 +151,7 @@ pub(super) fn place<'s>(
     });
     round.for_each_in_order(queues, |round, one| round.place(&one));
     round.flush();
+    round.resolve_gang_deadlock();
     *view = round.fleet.into_view();
 }
 
@@ -164,6 +167,8 @@ struct PlacementRound<'p, 's> {
     unplaceable: BTreeSet<EquivalenceKey<'s>>,
     /// By the job for which they are preempted.
     victims: BTreeMap<&'s JobId, Vec<AllocId>>,
+    /// The missing runs of gangs that are overdue, while their others run.
+    stalled_gangs: Vec<&'s [PlacementRequest<'s>]>,
 }
 
 impl<'s> PlacementRound<'_, 's> {
@@ -228,7 +233,7 @@ impl<'s> PlacementRound<'_, 's> {
     fn place_gang(
         &mut self,
         id: &'s JobId,
-        gang: &[PlacementRequest<'s>],
+        gang: &'s [PlacementRequest<'s>],
         overdue: Option<Timestamp>,
     ) {
         match self.fleet.place_gang(gang, overdue) {
@@ -237,11 +242,38 @@ impl<'s> PlacementRound<'_, 's> {
                 rows.into_iter().for_each(|row| self.placements.push(row));
             }
             Err(refusal) => {
+                let is_freed = matches!(
+                    refusal.refusals.most_frequent(),
+                    Some(NodeRefusal::BeingFreed { .. })
+                );
+                if overdue.is_some() && !is_freed && self.state.live_count(id) > 0 {
+                    self.stalled_gangs.push(gang);
+                }
                 self.plan.reserve_node_of(&refusal.refusals);
                 self.plan.add_unplaced(id, refusal.refusals).count = gang.len() as u32;
                 self.victims.entry(id).or_default().extend(refusal.victims);
             }
         }
+    }
+
+    /// Runs of a gang wait for their peers, so two incomplete gangs would hold their capacity for
+    /// ever. The last one in the queue's order stops, if that completes the first.
+    fn resolve_gang_deadlock(&mut self) {
+        let state = self.state;
+        self.stalled_gangs.sort_by_key(|gang| {
+            (Reverse(gang[0].spec.priority), waiting_since(state, &gang[0]), gang[0].id)
+        });
+        let Some((first, others)) = self.stalled_gangs.split_first() else { return };
+        let mut others = others.iter().rev().map(|gang| gang[0].id);
+        let Some(other) = others.find(|id| Fleet::fits_instead_of(state, first, id)) else {
+            return;
+        };
+        let runs = state.live_of(other).filter(|alloc| alloc.is_active());
+        let stops: Vec<_> = runs.map(|alloc| (alloc.id, StopReason::Preempted)).collect();
+        let commands = stops
+            .chunks(STOPS_PER_COMMAND_MAX)
+            .map(|stops| Command::StopAllocs { stops: stops.to_vec() });
+        self.plan.commands.extend(commands);
     }
 
     /// Counts rows that have to be in one command, and begins a new one if they need it.

@@ -47,6 +47,7 @@ struct Cluster {
     state: State,
     now: Timestamp,
     silent: BTreeSet<NodeName>,
+    suspect: BTreeSet<NodeName>,
     /// Steps that an agent takes to start something.
     slow: u32,
     seen: BTreeMap<AllocId, u32>,
@@ -69,6 +70,7 @@ impl Cluster {
             state,
             now: Timestamp(1_000_000),
             silent: BTreeSet::new(),
+            suspect: BTreeSet::new(),
             slow: 0,
             seen: BTreeMap::new(),
             rebooted: BTreeSet::new(),
@@ -125,8 +127,13 @@ impl Cluster {
         let last_heartbeat = self.silent.iter().map(|name| (name.clone(), Timestamp(0))).collect();
         let node_timeout = Millis::from_secs(10);
         let successors = Some(self.successors.clone());
-        let inputs =
-            PlanInputs { now: self.now, last_heartbeat, node_timeout, replacements: successors };
+        let inputs = PlanInputs {
+            now: self.now,
+            last_heartbeat,
+            node_timeout,
+            suspect: self.suspect.clone(),
+            replacements: successors,
+        };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         let kept = plan_with(&mut self.view.borrow_mut(), &self.state, &inputs, &scope);
         let fresh = plan(&self.state, &inputs, &scope);

@@ -1,9 +1,11 @@
 //! Evaluates the criteria of a running check, and combines their results.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::CheckInputs;
 use super::statistics::{self, Comparison, Proportion};
+use crate::model::allocation::Allocation;
 use crate::model::checks::CheckVerdict::{self, Failed, Inconclusive, Passed, Pending};
 use crate::model::checks::{AttemptCounts, CanaryReport, StepProgress, VersionFigures, percent};
 use crate::model::job::JobKind;
@@ -188,12 +190,26 @@ impl RunningCheck<'_> {
         let canaries = u64::from(self.state.set_size(self.job));
         let verdict = if new * u64::from(self.job.replicas()) > 2 * old * canaries {
             Failed
-        } else if self.is_over() {
-            Passed
-        } else {
+        } else if !self.is_over() {
             Pending
+        } else if let Some(canary) = self.unsteady_canary() {
+            return (Inconclusive, format!("canary {canary} was not ready for a time"));
+        } else {
+            Passed
         };
         (verdict, format!("restarts: {new} of the canaries, against {old} of the old version"))
+    }
+
+    /// A canary that has become ready again since the check began, while no old replica has.
+    fn unsteady_canary(&self) -> Option<String> {
+        let (id, since) = (self.job.spec().id(), self.steps.since?);
+        let is_unsteady = |alloc: &&Arc<Allocation>| {
+            alloc.started_at().is_some_and(|at| at + self.job.spec().update.min_healthy <= since)
+                && alloc.ready_since > since
+        };
+        let unsteady: Vec<_> = self.state.live_of(&id).filter(is_unsteady).collect();
+        let are_new = unsteady.iter().all(|alloc| self.job.runs_current(alloc.version));
+        unsteady.first().filter(|_| are_new).map(|alloc| format!("{}.{}", id.name, alloc.index))
     }
 
     fn query(&self) -> Finding {

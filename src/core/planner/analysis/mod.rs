@@ -23,6 +23,8 @@ pub struct CheckInputs {
     pub versions: Measured<[AttemptCounts; 2]>,
     /// The values of the [`due_query`]; none until it is evaluated.
     pub query: Option<Measured<Vec<f64>>>,
+    /// Whether the node of a canary misses heartbeats.
+    pub has_suspect_canary: bool,
 }
 
 /// The query of a check whose time is over.
@@ -45,6 +47,7 @@ pub fn decide(
         return None;
     }
     let is_ready = matches!(mode(state, job, Some(deployment)), DeploymentMode::Beside(_))
+        && !inputs.has_suspect_canary
         && promotable_since(state, now, job, deployment).is_some();
     let done = || (StepDecision::Finish(format!("{steps} is done").into()), None);
     let (decision, report) = match (steps.current(), steps.since) {

@@ -186,13 +186,16 @@ impl Backlog {
         self.extra_replicas = if is_stalled { 2 * self.extra_replicas + PASS_REPLICAS } else { 0 };
     }
 
-    /// The first jobs of each project, as many as one pass should place.
-    pub(super) fn select(&mut self, state: &State, now: Timestamp) -> Selection {
+    /// The first jobs of each project, as many as one pass should place; none with a priority below
+    /// `floor`.
+    pub(super) fn select(&mut self, state: &State, now: Timestamp, floor: u8) -> Selection {
         let mut selection = Selection::default();
         let size = PASS_REPLICAS + self.extra_replicas;
         let mut projects: BTreeMap<&ProjectName, Vec<_>> = BTreeMap::new();
         for (key, window) in &mut self.active {
-            let Some(known) = self.shapes.get(key) else { continue };
+            let Some(known) = self.shapes.get(key).filter(|shape| shape.priority >= floor) else {
+                continue;
+            };
             let first = || known.jobs.iter().map(|(_, id)| id);
             let mut total = 0;
             for id in first().take(*window) {

@@ -34,6 +34,10 @@ pub struct Planner {
     /// Changed jobs that don't wait for their turn in the backlog, in order and as a set.
     queue: VecDeque<JobId>,
     queued: BTreeSet<JobId>,
+    /// Changed workflows and system jobs with their priorities: those of this round, and of the next.
+    /// Their demand is not known before they are planned, so lower priorities of the backlog wait
+    /// for the end of a round.
+    unsized_jobs: [VecDeque<(u8, JobId)>; 2],
     /// Jobs for which capacity is being freed. They are in every pass, so that no other takes it.
     expecting: BTreeMap<JobId, Unplaced>,
     /// The last event at which a change of those unblocked the backlog.
@@ -58,7 +62,7 @@ impl Planner {
     pub fn due_at(&self) -> Option<Timestamp> {
         let has_work = self.dirty.cursor.is_none()
             || !self.dirty.jobs.is_empty()
-            || !self.queue.is_empty()
+            || !self.queued.is_empty()
             || self.backlog.is_active()
             || (self.dirty.freed && !self.expecting.is_empty());
         let timers = self.dirty.next_timer().into_iter().chain(self.backlog.next_timer());
@@ -207,7 +211,11 @@ impl Planner {
                 }
             }
             if !self.backlog.defer(&id) && self.queued.insert(id.clone()) {
-                self.queue.push_back(id);
+                let spec = state.job(&id).map(|job| job.spec());
+                match spec.filter(|spec| matches!(spec.kind, JobKind::Workflow | JobKind::System)) {
+                    Some(spec) => self.unsized_jobs[1].push_back((spec.priority, id)),
+                    None => self.queue.push_back(id),
+                }
             }
         }
         small
@@ -217,12 +225,24 @@ impl Planner {
     fn select(&mut self, state: &State, now: Timestamp) -> (Selection, BTreeSet<JobId>) {
         let mut small = self.admit(state, now);
         self.yield_to_frameworks(state, now);
-        let mut selection = self.backlog.select(state, now);
+        let (mut first, mut cost) = (BTreeSet::new(), 0);
+        if self.unsized_jobs[0].is_empty() {
+            self.unsized_jobs.swap(0, 1);
+        }
+        while cost < PASS_ALLOCATIONS
+            && let Some((_, id)) = self.unsized_jobs[0].pop_front()
+        {
+            cost += self.dequeue(state, id, &mut first);
+        }
+        let floor = self.unsized_jobs[0].iter().map(|(priority, _)| *priority).max().unwrap_or(0);
+        let mut selection = self.backlog.select(state, now, floor);
+        selection.jobs.extend(first);
         // They get the capacity of a new node first.
         if !selection.jobs.is_empty() && std::mem::take(&mut self.dirty.nodes_changed) {
             selection.jobs.extend(self.system_jobs.iter().cloned());
         }
         if small.is_empty()
+            || floor > 0
             || selection.project_prefixes.is_empty()
             || !self.backlog.has_ample_capacity(state)
         {
@@ -232,16 +252,23 @@ impl Planner {
         while cost < PASS_ALLOCATIONS
             && let Some(id) = self.queue.pop_front()
         {
-            self.queued.remove(&id);
-            if !self.backlog.defer(&id) {
-                cost += JOB_COST + state.live_count(&id) + state.ended_count(&id);
-                selection.jobs.insert(id);
-            }
+            cost += self.dequeue(state, id, &mut selection.jobs);
         }
         if std::mem::take(&mut self.dirty.freed) || !selection.jobs.is_empty() {
             selection.jobs.extend(self.expecting.keys().chain(&small).cloned());
         }
         (selection, small)
+    }
+
+    /// Adds a queued job to `jobs`, unless it waits in the backlog by now. Returns its cost.
+    fn dequeue(&mut self, state: &State, id: JobId, jobs: &mut BTreeSet<JobId>) -> usize {
+        self.queued.remove(&id);
+        if self.backlog.defer(&id) {
+            return 0;
+        }
+        let cost = JOB_COST + state.live_count(&id) + state.ended_count(&id);
+        jobs.insert(id);
+        cost
     }
 
     /// Lets frameworks with a smaller share take freed capacity before jobs that wait for it. They

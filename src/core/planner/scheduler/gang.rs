@@ -6,9 +6,10 @@ use super::node_table::NodeIndex;
 use super::preempt::PendingCapacity;
 use super::reserve::ReservedNodes;
 use super::{NodeRefusal, NodeRefusals, PlacementRequest};
-use crate::model::name::AllocId;
+use crate::model::name::{AllocId, JobId};
+use crate::model::quota::QuotaUsage;
 use crate::model::time::Timestamp;
-use crate::state::{NodeUse, Placement};
+use crate::state::{NodeUse, Placement, State};
 
 /// What is needed to take the placements of a gang back.
 #[derive(Default)]
@@ -27,6 +28,27 @@ pub(crate) struct GangRefusal {
 }
 
 impl<'s> Fleet<'s> {
+    /// Whether the missing runs of a gang fit once all runs of another have stopped, and their
+    /// projects allow that.
+    pub(crate) fn fits_instead_of(
+        state: &'s State,
+        requests: &[PlacementRequest<'s>],
+        other: &JobId,
+    ) -> bool {
+        let (mut fleet, Some(first)) = (Self::new(state), requests.first()) else { return false };
+        for alloc in state.live_of(other) {
+            if first.id.project != other.project && !fleet.accounts.outranks(first, alloc) {
+                return false;
+            }
+            let held = fleet.accounts.held(&other.project);
+            *held = held.minus(QuotaUsage::one(alloc.reserved));
+            if let Some(at) = fleet.view.nodes.find(&alloc.node) {
+                fleet.change_use(at, |used| used.release(alloc));
+            }
+        }
+        requests.iter().all(|request| fleet.try_place(request).is_some())
+    }
+
     /// Places all `requests`, which belong to one job. While it waits for capacity that is being
     /// freed or is reserved for it, it keeps the free capacity that it needs too.
     pub(crate) fn place_gang(
@@ -65,6 +87,9 @@ impl<'s> Fleet<'s> {
         }
         for victim in victims.drain(..) {
             self.preemption.victims.remove(&victim);
+            if let Some(alloc) = self.state.alloc(victim) {
+                self.count_victim(alloc, -1);
+            }
         }
         for (at, used, later) in undo.nodes.into_iter().rev() {
             self.change_use(at, |known| *known = used);

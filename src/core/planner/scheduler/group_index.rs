@@ -1,15 +1,16 @@
 //! Orders many groups of nodes, so that a placement need not look at each. Groups with the same
 //! number of replicas and the same preference keep their order as the job grows.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::node_table::NodeIndex;
+use super::score::NodeRank;
 
 /// The best node of a group, when the group was last looked at.
 #[derive(Clone, Copy)]
 pub(super) struct GroupWinner {
-    pub(super) alike: u32,
+    pub(super) alike: u128,
     pub(super) preference: f64,
     pub(super) score: f64,
     pub(super) node: NodeIndex,
@@ -19,7 +20,7 @@ pub(super) struct GroupWinner {
 type Rank = (Reverse<u64>, NodeIndex, usize);
 
 impl GroupWinner {
-    fn class(&self) -> (u32, u64) {
+    fn class(&self) -> (u128, u64) {
         (self.alike, self.preference.to_bits())
     }
 
@@ -32,7 +33,7 @@ impl GroupWinner {
 
 pub(super) struct GroupIndex {
     winners: Vec<Option<GroupWinner>>,
-    classes: BTreeMap<(u32, u64), BTreeSet<Rank>>,
+    classes: BTreeMap<(u128, u64), BTreeSet<Rank>>,
 }
 
 impl GroupIndex {
@@ -54,14 +55,18 @@ impl GroupIndex {
         }
     }
 
-    /// The group with the highest `total`; of equal ones that with the first node.
-    pub(super) fn best(&self, total: impl Fn(&GroupWinner) -> f64) -> Option<(usize, GroupWinner)> {
+    /// The group with the highest rank; of equal ones that with the first node.
+    pub(super) fn best(&self) -> Option<(usize, GroupWinner)> {
+        let total = |one: &GroupWinner| NodeRank::new(one.alike, one.preference, one.score);
         let firsts = self.classes.values().filter_map(|class| {
             let group = class.first()?.2;
             Some((group, self.winners[group]?))
         });
         firsts.max_by(|(_, one), (_, other)| {
-            total(one).total_cmp(&total(other)).then(other.node.cmp(&one.node))
+            total(one)
+                .partial_cmp(&total(other))
+                .unwrap_or(Ordering::Equal)
+                .then(other.node.cmp(&one.node))
         })
     }
 }

@@ -10,6 +10,7 @@ mod fragmentation;
 mod gang;
 mod gpus;
 mod group_index;
+mod harm;
 mod node_table;
 mod occupants;
 mod ports;
@@ -36,5 +37,7 @@ pub(crate) use self::request::{EquivalenceKey, PlacementRequest, PreparedNodes};
 pub(super) use self::reserve::ReservedNodes;
 pub use self::view::FleetView;
 
+#[cfg(test)]
+mod brute_force;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::harm::{VictimCost, usual_harm};
 use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId, NodeName};
@@ -58,26 +59,27 @@ impl JobCensus {
 /// The active allocations of a node.
 #[derive(Clone, Default)]
 pub(super) struct NodeOccupants {
-    /// The lowest priority first.
-    tiers: Vec<PriorityTier>,
+    /// The lowest cost first.
+    tiers: Vec<CostTier>,
     /// When its runs of batch jobs were placed, in order.
     runs: Vec<Timestamp>,
     /// What those reserve.
     pub(super) run_resources: Resources,
 }
 
-/// The allocations of one priority and below.
+/// The allocations of one usual cost and below.
 #[derive(Clone, Copy)]
-struct PriorityTier {
-    priority: u8,
+struct CostTier {
+    cost: VictimCost,
     sum: Resources,
     /// The maximum of each resource.
     largest: Resources,
     newest: AllocId,
 }
 
-/// The best that preemption can do on a node: the number of victims, their priority, the newest.
-pub(super) type VictimBound = (usize, u8, Reverse<AllocId>);
+/// The best that preemption can usually do on a node: the highest cost, the number of victims with
+/// it, and the newest.
+pub(super) type VictimBound = (VictimCost, usize, Reverse<AllocId>);
 
 pub(super) fn is_batch_run(state: &State, alloc: &Allocation) -> bool {
     state.spec_of(alloc).is_some_and(|spec| matches!(spec.kind, JobKind::Batch { .. }))
@@ -91,17 +93,19 @@ pub(super) fn larger(one: Resources, other: Resources) -> Resources {
 impl NodeOccupants {
     pub(super) fn new(state: &State, node: &NodeName) -> Self {
         let active = state.allocs_on(node).filter(|alloc| alloc.is_active());
-        let mut active: Vec<_> = active.map(|alloc| (state.priority_of(alloc), alloc)).collect();
-        active.sort_unstable_by_key(|(priority, _)| *priority);
+        let mut active: Vec<_> = active
+            .map(|alloc| ((state.priority_of(alloc), usual_harm(state, alloc)), alloc))
+            .collect();
+        active.sort_unstable_by_key(|(cost, _)| *cost);
         let mut occupants = Self::default();
         let (mut sum, mut largest, mut newest) =
             (Resources::default(), Resources::default(), AllocId(0));
-        for (priority, alloc) in active {
+        for (cost, alloc) in active {
             sum = sum.plus(alloc.reserved);
             largest = larger(largest, alloc.reserved);
             newest = newest.max(alloc.id);
-            occupants.tiers.pop_if(|tier| tier.priority == priority);
-            occupants.tiers.push(PriorityTier { priority, sum, largest, newest });
+            occupants.tiers.pop_if(|tier| tier.cost == cost);
+            occupants.tiers.push(CostTier { cost, sum, largest, newest });
             if is_batch_run(state, alloc) {
                 occupants.runs.push(alloc.created_at);
                 occupants.run_resources = occupants.run_resources.plus(alloc.reserved);
@@ -117,15 +121,16 @@ impl NodeOccupants {
 
     /// None if the allocations below `priority` can't free what is `missing`.
     pub(super) fn victim_bound(&self, priority: u8, missing: Resources) -> Option<VictimBound> {
-        let tier = self.tiers.iter().rfind(|tier| tier.priority < priority)?;
+        let at = self.tiers.iter().position(|tier| tier.sum.lacks(missing).is_none())?;
+        let tier = Some(&self.tiers[at]).filter(|tier| tier.cost.0 < priority)?;
+        let missing =
+            at.checked_sub(1).map_or(missing, |below| missing.minus(self.tiers[below].sum));
         let amounts = |of: Resources| [of.cpu_milli, of.memory, of.disk, of.gpu_total_milli()];
         let both = amounts(missing).into_iter().zip(amounts(tier.largest));
         let count = both
             .filter(|(missing, each)| missing > each)
             .map(|(missing, each)| missing.div_ceil(each.max(1)))
             .max();
-        let bound =
-            (count.unwrap_or(1) as usize, self.tiers.first()?.priority, Reverse(tier.newest));
-        tier.sum.lacks(missing).is_none().then_some(bound)
+        Some((tier.cost, count.unwrap_or(1) as usize, Reverse(tier.newest)))
     }
 }

@@ -1,6 +1,6 @@
 //! Preemption: frees capacity for an unplaced replica. Prefers capacity that is being freed anyway,
-//! else reclaims guaranteed capacity that other projects have borrowed, else stops the fewest
-//! allocations of lower priority.
+//! else reclaims guaranteed capacity that other projects have borrowed, else stops allocations of
+//! lower priority; `harm` has their order.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -48,6 +48,9 @@ pub(super) struct PreemptionCache<'s> {
     stopping: Option<BTreeMap<NodeIndex, Vec<&'s Allocation>>>,
     /// Allocations that this pass preempts.
     pub(super) victims: BTreeSet<AllocId>,
+    /// By service: its ready replicas, and how many of them this pass preempts.
+    pub(super) ready: BTreeMap<&'s JobId, u32>,
+    pub(super) ready_victims: BTreeMap<&'s JobId, u32>,
     /// The number of its preemptions, weighted.
     pub(super) work: usize,
     /// Jobs with allocations: the lowest priority first, then the one with the youngest.
@@ -145,6 +148,7 @@ impl<'s> Fleet<'s> {
         let state = self.state;
         let allocs: Vec<_> = victims.iter().filter_map(|id| Some(&**state.alloc(*id)?)).collect();
         for alloc in &allocs {
+            self.count_victim(alloc, 1);
             let Some(at) = self.view.nodes.find(&alloc.node) else { continue };
             let mut used = self.projected_use(at).into_owned();
             used.release(alloc);
@@ -276,8 +280,7 @@ impl<'s> Fleet<'s> {
             }
         }
         let (verdict, at) = verdicts.into_iter().min_by(|(one, _), (other, _)| {
-            (&one.priorities, Reverse(&one.victims))
-                .cmp(&(&other.priorities, Reverse(&other.victims)))
+            (&one.costs, Reverse(&one.victims)).cmp(&(&other.costs, Reverse(&other.victims)))
         })?;
         Some((at, verdict.victims))
     }
@@ -300,15 +303,17 @@ impl<'s> Fleet<'s> {
     ) -> Option<VictimSet> {
         let state = self.state;
         let node = state.node(&self.view.nodes[at].name)?;
-        let all = state.allocs_on(&node.name).map(|alloc| (state.priority_of(alloc), &**alloc));
-        let mut all: Vec<_> = all.collect();
-        all.sort_unstable_by_key(|(priority, alloc)| (*priority, Reverse(alloc.id)));
+        let all = state
+            .allocs_on(&node.name)
+            .filter(|alloc| !self.preemption.victims.contains(&alloc.id));
+        let all = all.map(|alloc| &**alloc).collect();
+        let all = self.victim_costs(all);
         let used = self.projected_use(at).into_owned();
         let (mut then, mut borrowed) = (used.clone(), Vec::new());
-        for (priority, alloc) in all {
+        for (cost, alloc) in all {
             if self.may_reclaim(request, alloc) {
                 then.release(alloc);
-                borrowed.push((priority, alloc));
+                borrowed.push((cost, alloc));
                 if self.fits(job, request, at, &then) {
                     return Some(VictimSearch::new(request, node, &used, &borrowed).greedy());
                 }

@@ -8,6 +8,7 @@ use super::fleet::{Fleet, FleetJobView};
 use super::gpus::{GpuScorer, has_devices};
 use super::group_index::{GroupIndex, GroupWinner};
 use super::node_table::NodeIndex;
+use super::score::NodeRank;
 use super::{PlacementRequest, score};
 
 /// The score of a node that can't take the replica.
@@ -119,9 +120,7 @@ impl<'s> Fleet<'s> {
             index
         });
         loop {
-            let (group, winner) = index.best(|one| {
-                score::group_score(job.spread.spread_score(one.alike), one.preference) + one.score
-            })?;
+            let (group, winner) = index.best()?;
             let tree = &mut trees[group];
             if winner.alike == job.spread.alike(winner.node) {
                 let exact = self.exact_score(job, request, winner.node);
@@ -140,16 +139,14 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         ranking: &mut NodeRanking,
     ) -> Option<NodeIndex> {
-        let mut best: Option<(f64, NodeIndex)> = None;
+        let mut best: Option<(NodeRank, NodeIndex)> = None;
         for (number, tree) in ranking.trees.iter_mut().enumerate() {
             let group = &job.suitable.groups[number];
-            let worth = score::group_score(
-                job.spread.spread_score(job.spread.alike(group.nodes[0])),
-                group.preference,
-            );
-            while tree.top() > REFUSED && best.is_none_or(|(top, _)| worth + tree.top() >= top) {
+            let (alike, preference) = (job.spread.alike(group.nodes[0]), group.preference);
+            let rank = |score| NodeRank::new(alike, preference, score);
+            while tree.top() > REFUSED && best.is_none_or(|(top, _)| rank(tree.top()) >= top) {
                 let position = tree.winner();
-                let (total, at) = (worth + tree.top(), job.suitable.groups[number].nodes[position]);
+                let (total, at) = (rank(tree.top()), job.suitable.groups[number].nodes[position]);
                 if best.is_some_and(|(top, known)| total == top && known < at) {
                     break;
                 }
@@ -254,10 +251,10 @@ impl<'s> Fleet<'s> {
         exact += job.spread.apart_score(job.spread.count_on(at));
         let node = &self.view.nodes[at];
         if !job.spread.fits_together(node, self.view.loads[at].free) {
-            exact -= score::GROUP_MISFIT_PENALTY;
+            exact -= score::GROUP_MISFIT_PENALTY * job.spread.penalty_factor();
         }
         if request.is_penalized(&node.name) {
-            exact -= score::PREVIOUS_NODE_PENALTY;
+            exact -= score::PREVIOUS_NODE_PENALTY * job.spread.penalty_factor();
         }
         exact
     }

@@ -178,16 +178,20 @@ impl<'s> JobReplicas<'s> {
         self.spread[subject].get(&value).copied().unwrap_or(0)
     }
 
+    /// The first subject whose spread a move changes, and by how much it gets better.
+    fn spread_gain(
+        &self,
+        from: &CandidateNode<'s>,
+        to: &CandidateNode<'s>,
+    ) -> Option<(usize, i64)> {
+        let subjects = (0..self.spread.len()).filter(|at| from.values[*at] != to.values[*at]);
+        let gain = |at| self.count(at, from.values[at]) - self.count(at, to.values[at]) - 1;
+        subjects.map(|at| (at, gain(at))).find(|(_, gain)| *gain != 0)
+    }
+
     fn gain(&self, from: usize, to: usize) -> Gain {
         let (from, to) = (&self.candidates[from], &self.candidates[to]);
-        let even = (0..self.spread.len())
-            .filter(|subject| from.values[*subject] != to.values[*subject])
-            .map(|subject| {
-                self.count(subject, from.values[subject])
-                    - self.count(subject, to.values[subject])
-                    - 1
-            })
-            .sum();
+        let even = self.spread_gain(from, to).map_or(0, |(_, gain)| gain);
         let apart = from.members - to.members - 1;
         (even, 6000 * apart + 4 * (to.preference - from.preference))
     }
@@ -240,23 +244,16 @@ impl<'s> JobReplicas<'s> {
         let (from, to) =
             (&self.candidates[self.members[found.member].candidate], &self.candidates[found.to]);
         let named = |value: Option<&str>| value.unwrap_or("(none)").to_owned();
-        if found.gain.0 > 0 {
-            let differing = |subject: &usize| from.values[*subject] != to.values[*subject];
-            let subject = (0..self.spread.len()).filter(differing).max_by_key(|subject| {
-                self.count(*subject, from.values[*subject])
-                    - self.count(*subject, to.values[*subject])
-            });
-            if let Some(at) = subject {
-                let (many, few) = (from.values[at], to.values[at]);
-                return format!(
-                    "{} {} has {} of the replicas, {} has {}",
-                    self.spec.placement.spread[at],
-                    named(many),
-                    self.count(at, many),
-                    named(few),
-                    self.count(at, few),
-                );
-            }
+        if let Some((at, 1..)) = self.spread_gain(from, to) {
+            let (many, few) = (from.values[at], to.values[at]);
+            return format!(
+                "{} {} has {} of the replicas, {} has {}",
+                self.spec.placement.spread[at],
+                named(many),
+                self.count(at, many),
+                named(few),
+                self.count(at, few),
+            );
         }
         if from.members > to.members + 1 {
             let (many, few) = (from.members, to.members);

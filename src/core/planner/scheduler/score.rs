@@ -1,5 +1,7 @@
 //! Ranks suitable nodes for a replica. Each component is between -1 and 1 before its weight.
 
+use std::cmp::Reverse;
+
 use crate::model::job::JobSpec;
 use crate::model::node::Node;
 use crate::model::resources::Resources;
@@ -14,9 +16,27 @@ pub(super) const GROUP_MISFIT_PENALTY: f64 = 16.0;
 /// Subtracted for a node with GPUs if the replica needs none, since it may strand them.
 pub(super) const GPU_NODE_PENALTY: f64 = 1.0;
 
-/// The score of the job's preferences, equal for all nodes of a group.
-pub(super) fn group_score(alike: f64, preference: f64) -> f64 {
-    4.0 * alike + 2.0 * preference
+/// With `spread`, penalties are multiplied by this, so that they outweigh it.
+pub(super) const SPREAD_PENALTY_FACTOR: f64 = 1e8;
+
+/// Subtracted for each replica of a job with `spread` that a node has. Its ratio to preferences is
+/// that of rebalancing, which would otherwise move what was just placed.
+pub(super) const SPREAD_REPLICA_PENALTY: f64 = 3.0;
+
+/// A node's place in the order; the larger the better.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(super) struct NodeRank {
+    penalties: f64,
+    alike: Reverse<u128>,
+    score: f64,
+}
+
+impl NodeRank {
+    /// `alike` are the replicas with the node's values of `spread`.
+    pub(super) fn new(alike: u128, preference: f64, score: f64) -> Self {
+        let penalties = (score / SPREAD_PENALTY_FACTOR).round();
+        Self { penalties, alike: Reverse(alike), score: 2.0 * preference + score }
+    }
 }
 
 /// The score for the job's replicas that a node has already: 0, -3/2, -2, …

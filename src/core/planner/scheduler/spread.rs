@@ -271,19 +271,23 @@ impl<'s> ReplicaSpread<'s> {
     /// The score of a node with this many replicas. Runs with GPUs are packed instead, since they
     /// would leave a rest on every node.
     pub(super) fn apart_score(&self, replicas: u32) -> f64 {
-        let is_packed = self.size.gpu_devices() > 0
-            && self.spread.is_empty()
-            && !matches!(self.spec.kind, JobKind::Service { .. });
+        if !self.spread.is_empty() {
+            return -score::SPREAD_REPLICA_PENALTY * f64::from(replicas);
+        }
+        let is_packed =
+            self.size.gpu_devices() > 0 && !matches!(self.spec.kind, JobKind::Service { .. });
         if is_packed { 0.0 } else { score::apart(replicas) }
     }
 
-    /// The replicas that have the same value as a node, summed over the subjects of `spread`.
-    pub(super) fn alike(&self, at: NodeIndex) -> u32 {
-        self.spread.iter().map(|counts| counts.beside(at)).sum()
+    /// The replicas that have the same value as a node, for each subject of `spread`, as one number
+    /// in which an earlier subject outweighs all later ones.
+    pub(super) fn alike(&self, at: NodeIndex) -> u128 {
+        let bits = (128 / self.spread.len().max(4)) as u32;
+        let counts = self.spread.iter().map(|counts| u128::from(counts.beside(at)));
+        counts.fold(0, |all, count| (all << bits) | count.min((1 << bits) - 1))
     }
 
-    /// 0 if no replica has the same value, -1 for each subject in which all have.
-    pub(super) fn spread_score(&self, alike: u32) -> f64 {
-        -f64::from(alike) / f64::from(self.total.max(1))
+    pub(super) fn penalty_factor(&self) -> f64 {
+        if self.spread.is_empty() { 1.0 } else { score::SPREAD_PENALTY_FACTOR }
     }
 }

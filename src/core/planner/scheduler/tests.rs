@@ -4,13 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use orch_view::reason::Render;
-use proptest::prelude::*;
 
 use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Desired, Health, StopReason};
-use crate::model::job::{
-    JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
-};
+use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec, VolumeMount, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ResourceRequest, Resources};
@@ -74,7 +71,7 @@ impl World {
         Ok(node)
     }
 
-    fn put(&mut self, row: crate::state::Placement) {
+    pub(super) fn put(&mut self, row: crate::state::Placement) {
         let mut rows = Placements::default();
         rows.push(row);
         let reply = self.apply(Command::Place(Box::new(rows)));
@@ -83,7 +80,7 @@ impl World {
         self.report(&newest, AllocStatus::Running);
     }
 
-    fn report(&mut self, alloc: &Allocation, status: AllocStatus) {
+    pub(super) fn report(&mut self, alloc: &Allocation, status: AllocStatus) {
         let running = status == AllocStatus::Running;
         let report = AllocReport {
             id: alloc.id,
@@ -144,7 +141,7 @@ impl World {
     }
 }
 
-fn ask<'s>(
+pub(super) fn ask<'s>(
     state: &'s State,
     job: &str,
     index: u32,
@@ -413,93 +410,6 @@ fn the_weaker_give_way_and_capacity_that_is_being_freed_is_kept() {
         }
     }
     world.place("high", 0, None).unwrap();
-}
-
-#[derive(Debug, Clone)]
-struct Held {
-    node: usize,
-    cpu: u64,
-    priority: u8,
-    port: Option<u16>,
-}
-
-fn held() -> impl Strategy<Value = Held> {
-    (0..3_usize, 1..5_u64, 1..6_u8, prop::option::weighted(0.3, 8080..8083_u16))
-        .prop_map(|(node, cpu, priority, port)| Held { node, cpu: cpu * 100, priority, port })
-}
-
-fn port(mut spec: JobSpec, port: Option<u16>) -> JobSpec {
-    spec.tasks[0].ports.extend(port.map(|host| PortSpec {
-        name: "fixed".parse().unwrap(),
-        container: None,
-        host: Some(host),
-        protocol: Protocol::Tcp,
-    }));
-    spec
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
-
-    /// Never one of equal or higher priority, never one too many, and of all choices the one with
-    /// the fewest victims and then the lowest priorities; nothing only if there is nothing.
-    #[test]
-    fn the_fewest_and_weakest_give_way(
-        helds in prop::collection::vec(held(), 1..14),
-        cpu in 1..11_u64,
-        priority in 1..7_u8,
-        wants_port in prop::option::weighted(0.3, 8080..8083_u16),
-    ) {
-        let mut world = World::new(&[1000, 1000, 1000]);
-        for (i, held) in helds.iter().enumerate() {
-            let mut spec = port(service(&format!("h{i}"), 1, held.cpu, held.priority), held.port);
-            spec.placement.require = vec![format!("node.name == n{}", held.node).parse().unwrap()];
-            world.submit(&spec);
-            // A replica that does not fit is left out.
-            let _ = world.place(&format!("h{i}"), 0, None);
-        }
-        world.submit(&port(service("new", 1, cpu * 100, priority), wants_port));
-        let state = world.state.clone();
-        let request = ask(&state, "new", 0, None);
-        let mut fleet = Fleet::new(&state);
-        if fleet.place(&request).is_ok() {
-            return Ok(());
-        }
-        let pending = fleet.free_capacity(&request);
-        let mut best: Option<(usize, Vec<u8>)> = None;
-        for node in state.nodes() {
-            let live: Vec<_> = state.allocs_on(&node.name).filter(|a| !a.ended()).collect();
-            for chosen in 0..1_u32 << live.len() {
-                let gone = |i: usize| chosen & (1 << i) != 0;
-                let priority_of = |a: &Allocation| state.job(&a.job).unwrap().spec().priority;
-                let mut priorities: Vec<u8> =
-                    (0..live.len()).filter(|i| gone(*i)).map(|i| priority_of(live[i])).collect();
-                if priorities.iter().any(|p| *p >= priority) {
-                    continue;
-                }
-                let stay = || (0..live.len()).filter(|i| !gone(*i)).map(|i| live[i]);
-                let used: u64 = stay().map(|a| a.reserved.cpu_milli).sum();
-                let taken = stay().any(|a| a.reserved_ports.iter().any(|(p, _)| Some(*p) == wants_port));
-                if used + cpu * 100 <= 1000 && !taken {
-                    priorities.sort_by_key(|p| std::cmp::Reverse(*p));
-                    let key = (priorities.len(), priorities);
-                    if best.as_ref().is_none_or(|known| key < *known) {
-                        best = Some(key);
-                    }
-                }
-            }
-        }
-        let found = pending.map(|pending| {
-            let mut priorities: Vec<u8> = pending
-                .victims
-                .iter()
-                .map(|id| state.job(&state.alloc(*id).unwrap().job).unwrap().spec().priority)
-                .collect();
-            priorities.sort_by_key(|p| std::cmp::Reverse(*p));
-            (priorities.len(), priorities)
-        });
-        prop_assert_eq!(found, best);
-    }
 }
 
 #[test]

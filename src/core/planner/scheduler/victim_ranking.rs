@@ -1,4 +1,4 @@
-//! Finds the node on which the fewest and weakest allocations have to stop, for each of a job's
+//! Finds the node on which the cheapest allocations have to stop, for each of a job's
 //! replicas. Nodes are examined in the order of a lower bound, until none can be better.
 
 use std::cmp::Reverse;
@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use super::PlacementRequest;
 use super::fleet::{Fleet, FleetJobView};
+use super::harm::Harm;
 use super::node_table::NodeIndex;
 use super::occupants::VictimBound;
 use super::victims::{VictimSearch, VictimSet};
 use crate::model::name::AllocId;
 
-/// Among nodes with equally many and equally weak victims, this many are compared by waste and age.
+/// Among nodes whose victims have the same priority, this many are compared exactly.
 const COMPARED_NODES: usize = 32;
 
 /// A job's nodes by the cost of preemption.
@@ -34,18 +35,23 @@ impl VictimRanking {
 
     /// The next node that could be better than the best so far.
     fn next_to_examine(&mut self) -> Option<NodeIndex> {
-        let Reverse(((count, priority, _), at)) = *self.unexamined.peek()?;
+        let Reverse(((cost, count, _), at)) = *self.unexamined.peek()?;
         let is_promising = self.by_cost.first().is_none_or(|(best, _)| {
-            let best = (best.victims.len(), best.priorities.first().copied().unwrap_or(0));
-            (count, priority) < best
-                || ((count, priority) == best && self.examined.len() < COMPARED_NODES)
+            let Some(highest @ (priority, harm)) = best.costs.first().copied() else {
+                return false;
+            };
+            // A bound does not know which replica is the last.
+            let harm = if harm == Harm::LastReady { Harm::BelowMinimum } else { harm };
+            let best_count = best.costs.iter().take_while(|one| **one == highest).count();
+            (cost, count) < ((priority, harm), best_count)
+                || (cost.0 == priority && self.examined.len() < COMPARED_NODES)
         });
         is_promising.then(|| self.unexamined.pop()).map(|_| at)
     }
 }
 
 impl<'s> Fleet<'s> {
-    /// Preempts the fewest allocations of lower priority.
+    /// Preempts the cheapest allocations of lower priority.
     pub(super) fn preempt_by_priority(
         &mut self,
         job: &mut FleetJobView<'s>,
@@ -76,10 +82,12 @@ impl<'s> Fleet<'s> {
                 self.examine(job, request, at, &mut ranking);
             }
             let Some((best, at)) = ranking.by_cost.first() else { break None };
-            // Replicas on other nodes may have used up a limit or the guarantee since.
-            let (at, mut victims) = (*at, best.victims.iter().filter_map(|id| state.alloc(*id)));
+            // Replicas on other nodes may have used up a limit, the guarantee or spare replicas since.
+            let victims = best.victims.iter().filter_map(|id| Some(&**state.alloc(*id)?));
+            let (at, victims) = (*at, self.victim_costs(victims.collect()));
             if job.spread.refusal(request, at, &self.view.nodes[at]).is_none()
-                && victims.all(|alloc| self.accounts.outranks(request, alloc))
+                && victims.iter().all(|(_, alloc)| self.accounts.outranks(request, alloc))
+                && victims.iter().rev().map(|(cost, _)| cost).le(&best.costs)
             {
                 break Some((at, best.victims.clone()));
             }
@@ -110,18 +118,20 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         at: NodeIndex,
     ) -> Option<VictimSet> {
-        let (state, node) = (self.state, &self.view.nodes[at]);
+        let (state, node) = (self.state, self.state.node(&self.view.nodes[at].name)?);
         if job.spread.refusal(request, at, node).is_some() {
             return None;
         }
-        let weaker: Vec<_> = state
+        let weaker = state
             .allocs_on(&node.name)
             .filter(|alloc| alloc.is_active() && !self.preemption.victims.contains(&alloc.id))
-            .map(|alloc| (state.priority_of(alloc), &**alloc))
-            .filter(|(priority, alloc)| {
-                *priority < request.spec.priority && self.accounts.outranks(request, alloc)
+            .map(|alloc| &**alloc)
+            .filter(|alloc| {
+                state.priority_of(alloc) < request.spec.priority
+                    && self.accounts.outranks(request, alloc)
             })
             .collect();
+        let weaker = self.victim_costs(weaker);
         let used = self.projected_use(at);
         let mut empty = (*used).clone();
         weaker.iter().for_each(|(_, alloc)| empty.release(alloc));

@@ -4,6 +4,7 @@ use std::cmp::{Ordering, Reverse};
 
 use super::PlacementRequest;
 use super::gpus::has_devices;
+use super::harm::VictimCost;
 use crate::limits::PREEMPTION_STEPS_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::gpu::{DEVICE_MILLI, GpuUse};
@@ -19,16 +20,16 @@ type Amounts = [u64; 5];
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct VictimSet {
     pub(super) victims: Vec<AllocId>,
-    /// Their priorities, highest first.
-    pub(super) priorities: Vec<u8>,
+    /// Their costs, highest first. So any number of cheaper victims is better than a dearer one.
+    pub(super) costs: Vec<VictimCost>,
     /// The capacity that is freed unnecessarily, in thousandths of the node.
     waste: u64,
 }
 
 impl VictimSet {
-    /// The smaller the better: fewest allocations, then lowest priorities, least waste, and newest.
+    /// The smaller the better: lowest costs, then least waste, and newest.
     fn key(&self) -> impl Ord + use<'_> {
-        (self.victims.len(), &self.priorities, self.waste, Reverse(&self.victims))
+        (&self.costs, self.waste, Reverse(&self.victims))
     }
 }
 
@@ -47,15 +48,31 @@ impl PartialOrd for VictimSet {
 #[derive(Clone, Copy)]
 struct VictimCandidate {
     id: AllocId,
-    priority: u8,
+    cost: VictimCost,
     frees: Amounts,
+}
+
+/// Candidates with the same cost and size.
+struct VictimClass<'o> {
+    /// Their positions, newest first.
+    members: &'o [usize],
+    /// What all later classes free together.
+    later: Amounts,
+}
+
+#[derive(Default)]
+struct SearchState {
+    chosen: Vec<usize>,
+    steps: usize,
+    /// With the costs of its optional victims.
+    best: Option<(Vec<VictimCost>, VictimSet)>,
 }
 
 /// Searches the allocations to stop on one node.
 pub(super) struct VictimSearch {
     /// Those with a fixed port or a shared device that the replica needs.
     required: Vec<VictimCandidate>,
-    /// The others: lowest priority first, then newest.
+    /// The others: lowest cost first, then newest.
     optional: Vec<VictimCandidate>,
     /// What the allocations in `optional` have to free.
     needs: Amounts,
@@ -67,7 +84,7 @@ impl VictimSearch {
         request: &PlacementRequest<'_>,
         node: &Node,
         used: &NodeUse,
-        weaker: &[(u8, &Allocation)],
+        weaker: &[(VictimCost, &Allocation)],
     ) -> Self {
         let (first, last) = node.port_range;
         let chosen = request.spec.ports().filter(|port| port.host.is_none()).count() as u64;
@@ -101,7 +118,7 @@ impl VictimSearch {
         ];
         let capacity = [all.cpu_milli, all.memory, all.disk, all.gpu_total_milli(), range];
         let (mut must, mut may) = (Vec::new(), Vec::new());
-        for (priority, alloc) in weaker {
+        for (cost, alloc) in weaker {
             let held = alloc.reserved;
             let gives = [
                 held.cpu_milli,
@@ -110,7 +127,7 @@ impl VictimSearch {
                 held.gpu_total_milli(),
                 in_range(&mut alloc.reserved_ports.iter().map(|(port, _)| *port)),
             ];
-            let candidate = VictimCandidate { id: alloc.id, priority: *priority, frees: gives };
+            let candidate = VictimCandidate { id: alloc.id, cost: *cost, frees: gives };
             let in_the_way = request.spec.ports().any(|port| {
                 port.host.is_some_and(|host| alloc.reserved_ports.contains(&(host, port.protocol)))
             });
@@ -124,85 +141,62 @@ impl VictimSearch {
         Self { required: must, optional: in_order(may), needs, capacity }
     }
 
-    /// The minimum number of allocations that can be enough.
-    fn min_optional_victims(&self) -> usize {
-        let fewest = |kind: usize| {
-            let mut gives: Vec<u64> = self.optional.iter().map(|one| one.frees[kind]).collect();
-            gives.sort_unstable_by_key(|gives| Reverse(*gives));
-            let mut left = self.needs[kind];
-            gives
-                .into_iter()
-                .take_while(|gives| {
-                    let goes_on = left > 0;
-                    left = left.saturating_sub(*gives);
-                    goes_on
-                })
-                .count()
-        };
-        (0..self.needs.len()).filter(|kind| self.needs[*kind] > 0).map(fewest).max().unwrap_or(0)
-    }
-
-    /// The best choice.
+    /// The best choice; with too many combinations, the best of those that were tried.
     pub(super) fn run(&self) -> Option<VictimSet> {
-        let mut steps = 0;
-        let least = self.min_optional_victims();
-        for count in least..=self.optional.len() {
-            let mut best = None;
-            self.choose(count, 0, self.needs, &mut Vec::new(), &mut steps, &mut best);
-            if best.is_some() {
-                return best;
-            }
-            if steps >= PREEMPTION_STEPS_MAX {
-                return Some(self.greedy());
-            }
+        let mut order: Vec<usize> = (0..self.optional.len()).collect();
+        let kind = |at: &usize| (Reverse(self.optional[*at].cost), self.optional[*at].frees);
+        order.sort_by_key(kind);
+        let mut classes: Vec<VictimClass<'_>> = Vec::new();
+        let mut later = [0; 5];
+        for members in order.chunk_by(|one, other| kind(one) == kind(other)).rev() {
+            classes.push(VictimClass { members, later });
+            later = members.iter().fold(later, |sum, at| plus(sum, self.optional[*at].frees));
         }
-        None
+        if minus(self.needs, later) != [0; 5] {
+            return None;
+        }
+        classes.reverse();
+        let mut search = SearchState::default();
+        self.choose(&classes, self.needs, &mut search);
+        search.best.map(|(_, best)| best)
     }
 
-    /// Tries all combinations of `count` more allocations from `from` on.
-    fn choose(
-        &self,
-        count: usize,
-        from: usize,
-        needs: Amounts,
-        chosen: &mut Vec<usize>,
-        steps: &mut usize,
-        best: &mut Option<VictimSet>,
-    ) {
-        if count == 0 {
-            if needs == [0; 5] {
-                let found = self.victim_set(chosen);
-                if best.as_ref().is_none_or(|known| found.key() < known.key()) {
-                    *best = Some(found);
-                }
+    /// Adds victims of one of `classes`, and goes on with the later ones. The cheapest come first.
+    fn choose(&self, classes: &[VictimClass<'_>], needs: Amounts, search: &mut SearchState) {
+        search.steps += 1;
+        let costs = search.chosen.iter().map(|at| self.optional[*at].cost);
+        if let Some((best, _)) = &search.best
+            && (search.steps >= PREEMPTION_STEPS_MAX || costs.clone().gt(best.iter().copied()))
+        {
+            return;
+        }
+        if needs == [0; 5] {
+            let found = self.victim_set(&search.chosen);
+            if search.best.as_ref().is_none_or(|(_, best)| found < *best) {
+                search.best = Some((costs.collect(), found));
             }
             return;
         }
-        for at in from..self.optional.len().saturating_sub(count - 1) {
-            // Of equal allocations, the newer ones stop.
-            let kind = |at: usize| (self.optional[at].priority, self.optional[at].frees);
-            if at > from && kind(at) == kind(at - 1) {
-                continue;
+        let before = search.chosen.len();
+        // The classes after this one are not enough.
+        let last = classes.iter().position(|class| minus(needs, class.later) != [0; 5]);
+        for (place, class) in classes.iter().enumerate().take(last.map_or(0, |at| at + 1)).rev() {
+            let mut needs = needs;
+            for at in class.members {
+                search.chosen.push(*at);
+                needs = minus(needs, self.optional[*at].frees);
+                if minus(needs, class.later) == [0; 5] {
+                    self.choose(&classes[place + 1..], needs, search);
+                }
+                if needs == [0; 5] {
+                    break;
+                }
             }
-            *steps += 1;
-            if *steps >= PREEMPTION_STEPS_MAX {
-                return;
-            }
-            chosen.push(at);
-            self.choose(
-                count - 1,
-                at + 1,
-                minus(needs, self.optional[at].frees),
-                chosen,
-                steps,
-                best,
-            );
-            chosen.pop();
+            search.chosen.truncate(before);
         }
     }
 
-    /// For too many combinations: adds allocations by priority, lowest first, until they are
-    /// enough.
+    /// Adds allocations by cost, lowest first, until they are enough.
     pub(super) fn greedy(&self) -> VictimSet {
         let mut chosen: Vec<usize> = Vec::new();
         let mut needs = self.needs;
@@ -213,7 +207,7 @@ impl VictimSearch {
             needs = minus(needs, candidate.frees);
             chosen.push(at);
         }
-        // Then removes unnecessary ones, highest priority first.
+        // Then removes unnecessary ones, highest cost first.
         for at in chosen.clone().into_iter().rev() {
             let rest = chosen.iter().filter(|other| **other != at);
             let enough = rest.fold(self.needs, |needs, at| minus(needs, self.optional[*at].frees));
@@ -226,24 +220,24 @@ impl VictimSearch {
 
     fn victim_set(&self, chosen: &[usize]) -> VictimSet {
         let all = || self.required.iter().chain(chosen.iter().map(|at| &self.optional[*at]));
-        let mut priorities: Vec<u8> = all().map(|one| one.priority).collect();
-        priorities.sort_unstable_by_key(|priority| Reverse(*priority));
+        let mut costs: Vec<VictimCost> = all().map(|one| one.cost).collect();
+        costs.sort_unstable_by_key(|cost| Reverse(*cost));
         let mut victims: Vec<AllocId> = all().map(|one| one.id).collect();
         victims.sort_unstable();
         let spare = chosen.iter().fold([0_u64; 5], |sum, at| plus(sum, self.optional[*at].frees));
         let spare = minus(spare, self.needs);
         let share = |kind: usize| spare[kind].saturating_mul(1000) / self.capacity[kind].max(1);
-        VictimSet { victims, priorities, waste: (0..3).map(share).sum() }
+        VictimSet { victims, costs, waste: (0..3).map(share).sum() }
     }
 }
 
 /// Where GPUs are shared, freed amounts only help on the same device. Clears one device after the
-/// other, each time the one with the fewest and weakest victims.
+/// other, each time the one with the cheapest victims.
 fn device_victims(
     gpus: u32,
     used: &GpuUse,
     size: Resources,
-    weaker: &[(u8, &Allocation)],
+    weaker: &[(VictimCost, &Allocation)],
 ) -> Vec<AllocId> {
     let (mut used, mut victims) = (used.clone(), Vec::new());
     while !has_devices(gpus, &used, size) {
@@ -253,9 +247,9 @@ fn device_victims(
             let here = weaker.iter().filter(|(_, alloc)| {
                 alloc.grant.gpus.contains(&device) && !victims.contains(&alloc.id)
             });
-            let here = here.map(|(priority, alloc)| VictimCandidate {
+            let here = here.map(|(cost, alloc)| VictimCandidate {
                 id: alloc.id,
-                priority: *priority,
+                cost: *cost,
                 frees: [0, 0, 0, alloc.reserved.gpu_milli_each().into(), 0],
             });
             let optional = in_order(here.collect());
@@ -272,7 +266,7 @@ fn device_victims(
 }
 
 fn in_order(mut candidates: Vec<VictimCandidate>) -> Vec<VictimCandidate> {
-    candidates.sort_by_key(|candidate| (candidate.priority, Reverse(candidate.id)));
+    candidates.sort_by_key(|candidate| (candidate.cost, Reverse(candidate.id)));
     candidates
 }
 

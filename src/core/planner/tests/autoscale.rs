@@ -328,3 +328,18 @@ fn a_lost_proxy_is_no_idle_one_until_it_is_removed() {
     s.cluster.apply(ProxyChange::Remove("p1".parse().unwrap()).into());
     assert_eq!(s.run(330, Some(0.01)), 0);
 }
+
+#[test]
+fn a_replica_beyond_the_number_stays_while_the_other_is_silent_also_through_a_crash() {
+    let mut s = Scenario::new("replicas: 2");
+    s.cluster.suspect.insert(s.replica(0).node.clone());
+    s.cluster.apply(Command::ScaleJob { job: web(), replicas: 1 });
+    s.cluster.live_through(Millis::from_secs(2));
+    assert_eq!(s.replica_count(), 2);
+    s.set_unready(1, 0.0);
+    s.cluster.live_through(Millis::from_secs(2));
+    assert_eq!(s.replica_count(), 2);
+    s.cluster.suspect.clear();
+    s.cluster.settle();
+    assert_eq!((s.serving(), s.replica_count()), (vec![0], 1));
+}

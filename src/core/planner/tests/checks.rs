@@ -26,7 +26,7 @@ fn measured(errors: u64) -> CheckInputs {
 }
 
 fn counted(versions: [AttemptCounts; 2]) -> CheckInputs {
-    CheckInputs { versions: Measured::Complete(versions), query: None }
+    CheckInputs { versions: Measured::Complete(versions), query: None, has_suspect_canary: false }
 }
 
 fn failures(errors: u64) -> AttemptCounts {
@@ -129,7 +129,7 @@ fn an_abort_in_a_pause_ends_the_traffic_also_without_a_revert() {
 fn missing_data_pauses_until_a_resume_repeats_the_check() {
     let counts = measured(0).versions.known().unwrap().clone();
     let older_proxy =
-        CheckInputs { versions: Measured::Partial(counts, "proxy p1".into()), query: None };
+        CheckInputs { versions: Measured::Partial(counts, "proxy p1".into()), ..measured(0) };
     for (inputs, why) in [(counted(Default::default()), "no request"), (older_proxy, "proxy p1")] {
         let mut cluster = in_check("errors: 1%");
         after(&mut cluster, 630, &inputs);
@@ -285,4 +285,18 @@ fn canaries_that_a_share_adds_are_not_waited_for_if_they_do_not_fit() {
     after(&mut cluster, 600, &measured(0));
     assert!(steps(&cluster).awaits_operator());
     cluster.apply(Command::PromoteDeployment { deployment: DeploymentId(2) });
+}
+
+#[test]
+fn a_check_does_not_pass_while_a_canary_is_silent_or_after_it_was_not_ready() {
+    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    after(&mut cluster, 600, &CheckInputs { has_suspect_canary: true, ..measured(0) });
+    assert_eq!(steps(&cluster).done, 1);
+    let canary = cluster.running("web").into_iter().find(|one| one.version == 2).unwrap().clone();
+    cluster.report(&canary, |report| report.ready = false);
+    cluster.report(&canary, |report| report.ready = true);
+    after(&mut cluster, 1, &measured(0));
+    let deployment = cluster.deployment("web");
+    assert_eq!(deployment.status, DeploymentStatus::Paused);
+    assert!(deployment.reason.sentence().contains("was not ready for a time"));
 }

@@ -266,3 +266,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_system_job_behind_many_changed_jobs_comes_before_a_lower_priority() {
+    let mut leader = Leader::new(1);
+    let job = |keys: &str| super::scheduling::spec_of(keys);
+    (0..600).for_each(|at| leader.submit(job(&format!("job: a{at}, replicas: 0"))));
+    leader.submit(job("job: low, replicas: 4, priority: 10, resources: { cpu: 1 }"));
+    leader.submit(job("job: system, per: node, priority: 90, resources: { cpu: 1 }"));
+    leader.settle();
+    assert_eq!(["system", "low"].map(|job| leader.cluster.running(job).len()), [1, 3]);
+}

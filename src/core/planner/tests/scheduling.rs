@@ -240,3 +240,57 @@ fn avoid_covers_a_zone_and_a_node_without_the_attribute() {
         assert_eq!(start(&mut cluster, [web.as_str()]), [placed], "{by}");
     }
 }
+
+#[test]
+fn of_two_gangs_that_wait_for_each_other_the_younger_gives_way() {
+    let mut cluster = with_gpus(3);
+    let jobs = [gang("a", 3), gang("b", 3)];
+    assert_eq!(start(&mut cluster, jobs.each_ref().map(String::as_str)), [3, 3]);
+    let has = |job: &str, node: &NodeName| cluster.running(job).iter().any(|one| one.node == *node);
+    let shared = cluster.state.nodes().find(|node| has("a", &node.name) && has("b", &node.name));
+    let shared = shared.unwrap().name.clone();
+    cluster.silent.insert(shared);
+    cluster.live_through(Millis::from_secs(300));
+    assert_eq!(["a", "b"].map(|job| cluster.running(job).len()), [2, 2]);
+    cluster.live_through(Millis(crate::limits::OVERDUE_MS));
+    assert_eq!(["a", "b"].map(|job| cluster.running(job).len()), [3, 0]);
+}
+
+#[test]
+fn preemption_takes_batch_runs_of_low_priority_before_one_important_replica() {
+    let mut cluster = with_gpus(2);
+    let jobs = [
+        "job: db, replicas: 1, priority: 80, resources: { cpu: 4 }",
+        "job: runs, completions: 4, priority: 1, resources: { cpu: 1 }",
+    ];
+    assert_eq!(start(&mut cluster, jobs), [1, 4]);
+    assert_eq!(
+        start(&mut cluster, ["job: new, replicas: 1, priority: 90, resources: { cpu: 2 }"]),
+        [1]
+    );
+    assert_eq!(["db", "runs"].map(|job| cluster.running(job).len()), [1, 2]);
+}
+
+#[test]
+fn the_replicas_of_many_nodes_are_replaced_slowly_and_those_of_a_few_at_once() {
+    for (lost, running) in [(2, [6, 6, 6]), (4, [2, 3, 6])] {
+        let mut cluster = Cluster::new(6);
+        start(&mut cluster, ["job: web, replicas: 6, resources: { cpu: 0.1 }"]);
+        let nodes: Vec<NodeName> = (0..lost).map(|at| format!("n{at}").parse().unwrap()).collect();
+        // The first is overdue a moment before the others.
+        cluster.silent.insert(nodes[0].clone());
+        cluster.suspect.extend(nodes[1..].iter().cloned());
+        cluster.settle();
+        cluster.suspect.clear();
+        cluster.silent.extend(nodes);
+        let counts = [1, 11, 40].map(|seconds| {
+            cluster.live_through(Millis::from_secs(seconds));
+            cluster.running("web").len()
+        });
+        assert_eq!(counts, running);
+        assert_eq!(
+            MassLoss::of(&cluster.state, 0).is_some_and(|loss| loss.is_ongoing()),
+            lost == 4
+        );
+    }
+}
