@@ -200,7 +200,8 @@ fn validate_file(
         item.invalid_as_written(report, message);
         return None;
     }
-    if file.base64 && STANDARD.decode(&file.content).is_err() {
+    let is_hidden = file.secret && file.content == crate::model::workflow::WebhookTarget::HIDDEN;
+    if file.base64 && !is_hidden && STANDARD.decode(&file.content).is_err() {
         item.invalid_as_written(report, "is not valid Base64");
         return None;
     }

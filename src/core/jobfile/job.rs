@@ -168,8 +168,8 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
     }
 }
 
-/// Keys that have no effect on a workflow.
-const NOT_IN_WORKFLOWS: [&str; 14] = [
+/// Keys that a workflow can't have.
+const NOT_IN_WORKFLOWS: [&str; 11] = [
     "gang",
     "autoscale",
     "replicas",
@@ -181,10 +181,9 @@ const NOT_IN_WORKFLOWS: [&str; 14] = [
     "update",
     "depends_on",
     "expose",
-    "disconnect",
-    "shutdown_delay",
-    "publish_not_ready",
 ];
+/// Keys that have no effect on a workflow.
+const IGNORED_IN_WORKFLOWS: [&str; 3] = ["disconnect", "shutdown_delay", "publish_not_ready"];
 
 /// Whether it has steps, or is a batch job with a trigger.
 fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
@@ -203,7 +202,11 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
     for item in NOT_IN_WORKFLOWS.iter().filter_map(|key| fields.get(key)) {
         item.invalid(report, "is not possible in a job with steps or a trigger; remove it");
     }
-    let of_steps = keys::names(&keys::TASK).chain(["retries", "completions", "parallelism"]);
+    let ignored = IGNORED_IN_WORKFLOWS.into_iter().chain(steps.then_some("parallelism"));
+    for item in ignored.filter_map(|key| fields.get(key)) {
+        item.ignored(report, "in a job with steps or a trigger");
+    }
+    let of_steps = keys::names(&keys::TASK).chain(["retries", "completions"]);
     for key in of_steps.filter(|key| steps && *key != "labels") {
         if let Some(item) = fields.get(key) {
             item.invalid(report, "belongs to a step; move it to one of those under steps");

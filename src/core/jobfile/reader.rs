@@ -23,6 +23,8 @@ use crate::variables;
 pub(super) struct Diagnostics {
     problems: Vec<Problem>,
     omitted: usize,
+    /// Warnings about keys without effect.
+    pub(super) ignored: Vec<String>,
     /// Loads the files that it refers to; none if it was sent to a server.
     pub(super) loader: Option<Box<dyn FileLoader>>,
     /// The number of the file that is being parsed.
@@ -163,6 +165,13 @@ impl<'n> Item<'n> {
     /// Reports a problem of a value without blaming a variable in it.
     pub(super) fn invalid_as_written(&self, report: &mut Diagnostics, message: impl Into<String>) {
         report.add(self.node.at, &self.path, message);
+    }
+
+    /// Warns of a key that has no effect here, and that an earlier release has accepted.
+    pub(super) fn ignored(&self, report: &mut Diagnostics, place: &str) {
+        if report.ignored.len() < JOB_FILE_PROBLEMS_MAX {
+            report.ignored.push(format!("{} has no effect {place}; remove it", self.path));
+        }
     }
 
     fn invalid_type(&self, report: &mut Diagnostics, expected: &str) {

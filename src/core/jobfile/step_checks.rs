@@ -113,7 +113,9 @@ pub(super) fn check(
                 }
             }
         }
-        refuse_unfilled(inner, report);
+        if matches!(step.action, StepAction::Task(_)) {
+            refuse_unfilled(inner, report);
+        }
     }
     let mut needs = workflow.steps.iter().flat_map(|step| &step.needs);
     let has_cleanup =

@@ -130,15 +130,23 @@ fn step(
         let kind = "steps that run a task";
         only(&["cache"], kind, report);
         only(&TASK_ONLY, kind, report);
-        only(&["concurrency", "placement"], kind, report);
-        only(&keys::names(&keys::TASK).collect::<Vec<_>>(), kind, report);
+        only(&["concurrency", "image", "command"], kind, report);
+        let others = keys::names(&keys::TASK).filter(|key| !["image", "command"].contains(key));
+        let others: Vec<_> = others.chain(["placement"]).collect();
+        if publish.is_some() {
+            only(&others, kind, report);
+        }
+        for item in others.iter().filter_map(|key| fields.get(key)) {
+            item.ignored(report, "on a step that runs no task");
+        }
         only(&crate::step_options::KEYS, kind, report);
     }
     if gate.is_some() {
         let kind = "steps that run a task or start a job";
         only(&["matrix", "max_parallel", "retry", "allow_failure"], kind, report);
-    } else if fields.get("matrix").is_none() {
-        only(&["max_parallel"], "steps with a matrix", report);
+    } else if let Some(item) = fields.get("max_parallel").filter(|_| fields.get("matrix").is_none())
+    {
+        item.ignored(report, "without a matrix");
     }
     // Without a value, these would let through what they should stop.
     for key in ["gate", "from", "when", "publish"] {
@@ -333,7 +341,7 @@ fn read_gate(
         2 => {
             let item = needed("for", "say how long, for example 10m")?;
             if let Some(item) = fields.get("timeout") {
-                item.invalid(report, "does not apply to a sleep gate; remove it");
+                item.ignored(report, "on a sleep gate");
             }
             let timeout = item.duration(report, Millis(1)..=LONGEST_WINDOW)?;
             return Some(Gate {

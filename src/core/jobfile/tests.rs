@@ -15,6 +15,7 @@ mod networks;
 mod options;
 mod policies;
 mod refusals;
+mod released;
 mod schedules;
 mod scheduling;
 mod workflows;

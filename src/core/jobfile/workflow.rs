@@ -383,14 +383,9 @@ fn read_on_failure(item: &Item<'_>, report: &mut Diagnostics) -> Option<WebhookT
     }
     let webhook = item.text(report, wanted)?;
     // A problem does not repeat the text, which is a credential.
-    if webhook == WebhookTarget::HIDDEN {
-        item.invalid_as_written(
-            report,
-            "is never shown; set the address again, or { secret: NAME }",
-        );
-    } else if text::has_expression(&webhook) {
+    if text::has_expression(&webhook) {
         item.invalid_as_written(report, step_checks::NOT_FILLED);
-    } else if !WebhookTarget::is_address(&webhook) {
+    } else if webhook != WebhookTarget::HIDDEN && !WebhookTarget::is_address(&webhook) {
         item.invalid_as_written(report, "is not a valid address; start it with https://");
     }
     Some(WebhookTarget { webhook, secret: None, local })

@@ -8,6 +8,7 @@ mod step_options;
 mod workflow;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
@@ -114,7 +115,58 @@ pub fn redacted(spec: &JobSpec) -> Value {
     file
 }
 
-/// Only removes passwords under `registry`, secrets under `config`, and the address of a webhook:
+/// Replaces what [`redacted`] has hidden by the values of the `stored` job. The address of a webhook
+/// is always kept; other values only in an unchanged job, since a change could reveal them.
+///
+/// # Errors
+/// A hidden value can't be kept; the message has the remedy.
+pub fn fill_hidden(job: &mut JobSpec, stored: Option<&JobSpec>) -> Result<(), String> {
+    let id = job.id();
+    if job.on_failure().is_some_and(|target| target.webhook == WebhookTarget::HIDDEN) {
+        let known = stored.and_then(JobSpec::on_failure).filter(|known| known.secret.is_none());
+        let known = known.ok_or_else(|| {
+            format!(
+                "job {id}: on_failure.webhook is (hidden), but no address is stored; set it again"
+            )
+        })?;
+        if let Some(target) =
+            job.workflow.as_mut().and_then(|own| Arc::make_mut(own).on_failure.as_mut())
+        {
+            target.webhook.clone_from(&known.webhook);
+        }
+    }
+    let is_hidden = |task: &TaskSpec| {
+        let password = match &task.runtime {
+            TaskRuntime::Docker { registry: Some(registry), .. } => Some(&registry.password),
+            _ => None,
+        };
+        let files = task.options.config.values().filter(|file| file.secret);
+        files.map(|file| &file.content).chain(password).any(|text| text == WebhookTarget::HIDDEN)
+    };
+    if job.parts().flat_map(|part| &part.tasks).any(is_hidden) {
+        let same = stored.filter(|stored| {
+            redacted(stored) == redacted(job)
+                && is_same_or_hidden(&with_secrets(job), &with_secrets(stored))
+        });
+        let same = same.ok_or_else(|| {
+            format!(
+                "job {id}: a password under registry or a secret under config is (hidden), which is \
+                 only kept if nothing changes; set it again, or use orch secret put"
+            )
+        })?;
+        job.clone_from(same);
+    }
+    Ok(())
+}
+
+fn is_same_or_hidden(given: &Value, stored: &Value) -> bool {
+    match given {
+        Value::Object(map) => map.iter().all(|(key, one)| is_same_or_hidden(one, &stored[key])),
+        other => other == stored || other == WebhookTarget::HIDDEN,
+    }
+}
+
+/// Only hides passwords under `registry`, secrets under `config`, and the address of a webhook:
 /// environment variables with such a name are kept.
 fn redact(value: &mut Value) {
     let Value::Object(map) = value else { return };
@@ -122,23 +174,29 @@ fn redact(value: &mut Value) {
         match (key.as_str(), value) {
             ("registry", Value::Object(registry)) => {
                 // Names of secrets are shown.
-                registry.retain(|key, value| key != "password" || value.is_object());
+                registry.get_mut("password").into_iter().for_each(hide);
             }
             ("config", Value::Object(files)) => {
                 for file in files.values_mut().filter_map(Value::as_object_mut) {
-                    file.retain(|key, _| !HIDDEN_FIELDS.contains(&key.as_str()));
+                    let secrets =
+                        file.iter_mut().filter(|(key, _)| HIDDEN_FIELDS.contains(&key.as_str()));
+                    secrets.for_each(|(_, value)| hide(value));
                 }
             }
             ("on_failure", Value::Object(notice)) => {
-                if let Some(Value::String(address)) = notice.get_mut("webhook") {
-                    WebhookTarget::HIDDEN.clone_into(address);
-                }
+                notice.get_mut("webhook").into_iter().for_each(hide);
             }
             ("tasks" | "steps" | "services", Value::Object(tasks)) => {
                 tasks.values_mut().for_each(redact)
             }
             _ => {}
         }
+    }
+}
+
+fn hide(value: &mut Value) {
+    if let Value::String(text) = value {
+        WebhookTarget::HIDDEN.clone_into(text);
     }
 }
 

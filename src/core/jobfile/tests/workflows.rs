@@ -21,16 +21,8 @@ fn keys_without_effect_are_refused() {
         format!("command: x\ninputs: {{ v: {{ default: a, choices: [a] }} }}\ntrigger: {keys}")
     };
     let cases = [
-        (step("gate: approve, environment: { A: b }"), "steps.it.environment: applies to"),
-        (step("job: b, resources: { cpu: 1 }"), "steps.it.resources: applies to"),
-        (step("job: b, placement: { require: [a] }"), "steps.it.placement: applies to"),
-        (step("gate: sleep, for: 1h, timeout: 1m"), "steps.it.timeout: does not apply"),
         (step("gate: approve, from: "), "steps.it.from: has no value"),
         (step("command: x, when: "), "steps.it.when: has no value"),
-        (
-            step("command: x, max_parallel: 2"),
-            "steps.it.max_parallel: applies to steps with a matrix",
-        ),
         (step("command: x, matrix: { i: [1] }, when: matrix.i == 1"), "once for all cells"),
         (step("command: x, matrix: { i: ['${{ inputs.no }}'] }"), "there is no input"),
         (step("command: x, working_dir: '/${{ inputs.no }}'"), "steps.it.working_dir: reads"),
@@ -48,11 +40,7 @@ fn keys_without_effect_are_refused() {
         (step("command: x, retries: 3"), "unknown key \"retries\"; use retry"),
         (step("command: x, if: 'true'"), "use when"),
         (beside("cleanup_timeout: 1m"), "cleanup_timeout: has no effect"),
-        (beside("parallelism: 2"), "parallelism: belongs to a step"),
         (beside("stop_grace: 1s"), "stop_grace: belongs to a step"),
-        (beside("shutdown_delay: 1s"), "shutdown_delay: is not possible"),
-        (beside("publish_not_ready: true"), "publish_not_ready: is not possible"),
-        (beside("disconnect: { replace_after: 1h }"), "disconnect: is not possible"),
         (beside("inputs: { v: { default: '${{ run.id }}' } }"), "inputs.v.default: has ${{ }}"),
         (
             beside("on_failure: { webhook: 'https://x/${{run.id}}' }"),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::limits::{COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX};
-use crate::{Format, read_with_loader};
+use crate::{Format, read_with_warnings};
 
 const EXCEEDED: &str = "repeat more than 16Mi of text together";
 const SERVICE: &str = "services: { a: { image: b } }\n";
@@ -114,8 +114,9 @@ fn the_problem_names_the_line_and_nothing_that_follows_from_it() {
     assert!(problems.len() == 1 && problems[0].starts_with(".env: line 8: "), "{problems:?}");
     let here = Here(file("e", growing(11)).into_iter().collect());
     let job = "job: a\nimage: b\nenv_file: e\n";
-    let problems =
-        read_with_loader(Box::new(here), job, Format::Yaml, &Default::default()).unwrap_err();
+    let problems = read_with_warnings(Some(Box::new(here)), job, Format::Yaml, &Default::default())
+        .map(|(jobs, _)| jobs)
+        .unwrap_err();
     assert!(problems.len() == 1 && problems[0].message.starts_with("e, line 8: "), "{problems:?}");
 }
 
