@@ -184,8 +184,8 @@ impl WaitingServer<'_> {
         Ok(())
     }
 
-    /// The replies with their addresses, and the problems. One address of each name must answer:
-    /// its others may be stale, or of an IP version that is not used.
+    /// The replies with their addresses, and the problems. An address that is silent may have data,
+    /// unless its name answers and no address of its IP version does.
     async fn ask_all(&self, secret: &SharedSecret) -> (Vec<(String, FoundingReply)>, Vec<String>) {
         let (network, id) = (&self.env.net, self.id);
         let mut asked = Vec::new();
@@ -200,12 +200,17 @@ impl WaitingServer<'_> {
             });
         }
         let (mut replies, mut problems) = (Vec::new(), Vec::new());
-        for of_name in join_all(asked).await {
+        let answers = join_all(asked).await;
+        let is_ipv6 = |addr: &str| addr.starts_with('[');
+        let answering = answers.iter().flatten().filter(|(_, reply)| reply.is_ok());
+        let used: Vec<bool> = answering.map(|(addr, _)| is_ipv6(addr)).collect();
+        for of_name in answers {
             let has_reply = of_name.iter().any(|(_, reply)| reply.is_ok());
             for (addr, reply) in of_name {
                 match reply {
                     Ok(reply) => replies.push((addr, reply)),
-                    Err(ExchangeError::Unreachable(_)) if has_reply => {}
+                    Err(ExchangeError::Unreachable(_))
+                        if has_reply && !used.contains(&is_ipv6(&addr)) => {}
                     Err(error) => problems.push(format!("{addr} {error}")),
                 }
             }

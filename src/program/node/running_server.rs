@@ -258,6 +258,7 @@ impl Server {
         });
         supervisor.spawn(server::CheckController {
             consensus: consensus.clone(),
+            agents: handle.clone(),
             history: history.clone(),
             proxies: proxy_reports.clone(),
         });

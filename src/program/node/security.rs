@@ -58,9 +58,9 @@ impl ServerSecurity {
             .web
             .clone()
             .map(|files| AbortOnDropHandle::new(tokio::spawn(web.clone().watch_files(files))));
-        let api_url = format!("https://{}", part.consensus.api_addr);
+        signer.set_api_address(&format!("https://{}", part.consensus.api_addr))?;
         let connections = MemberConnections::default();
-        let trust = TrustManager { signer, credentials, hosted, connections, api_url };
+        let trust = TrustManager { signer, credentials, hosted, connections };
         Ok(Self { trust, web, config, _follow: follow })
     }
 

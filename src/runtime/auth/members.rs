@@ -109,9 +109,7 @@ pub(super) fn with_remedy(error: io::Error) -> io::Error {
             CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. },
         )) => format!("{error}; if this host's clock is wrong, set it"),
         Some(TlsError::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "the server belongs to another cluster: its certificate has another authority; check \
-             --join, or if the cluster was created again, see Majority lost in orch help backup"
-                .to_owned()
+            return io::Error::new(error.kind(), crate::net::OtherClusterError);
         }
         Some(TlsError::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
             "the server is still waiting for its cluster; see its log".to_owned()

@@ -284,14 +284,22 @@ impl Signer {
         Ok(self.files.admin_secret()?.map(|secret| digest(secret.as_bytes())))
     }
 
-    /// Writes a new `admin.token`, for the API at `address`; returns its digest.
+    /// Tells the command line on this host where the API is.
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn new_admin(&self, address: &str) -> Result<Digest, JoinError> {
+    pub fn set_api_address(&self, address: &str) -> Result<(), JoinError> {
+        self.files.write_api_address(address)
+    }
+
+    /// Writes a new `admin.token`; returns its digest.
+    ///
+    /// # Errors
+    /// The file can't be written.
+    pub fn new_admin(&self) -> Result<Digest, JoinError> {
         let path = "admin.token".to_owned();
         let secret = api_secret().map_err(|error| JoinError::Keyring { path, error })?;
-        self.files.write_admin_secret(&secret, address)?;
+        self.files.write_admin_secret(&secret)?;
         Ok(digest(secret.as_bytes()))
     }
 }

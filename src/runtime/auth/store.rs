@@ -142,8 +142,12 @@ impl ServerFiles {
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))
     }
 
-    pub(super) fn write_admin_secret(&self, secret: &str, address: &str) -> Result<(), JoinError> {
-        write(&self.dir.join(ADDRESS), format!("{address}\n").as_bytes())?;
+    pub(super) fn write_api_address(&self, address: &str) -> Result<(), JoinError> {
+        let (path, text) = (self.dir.join(ADDRESS), format!("{address}\n").into_bytes());
+        if read(&path)?.as_ref() == Some(&text) { Ok(()) } else { write(&path, &text) }
+    }
+
+    pub(super) fn write_admin_secret(&self, secret: &str) -> Result<(), JoinError> {
         write(&self.dir.join(ADMIN), format!("{secret}\n").as_bytes())
     }
 }

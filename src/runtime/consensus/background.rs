@@ -4,6 +4,7 @@
 //! To limit disk writes, a large state gets a new snapshot only after as many bytes have entered
 //! the log.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 const MEMBERSHIP_INTERVAL: Duration = Duration::from_secs(1);
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time without a leader, a server asks whether it is still a member. Internal.
-const LEADERLESS_MAX: Duration = Duration::from_secs(3);
+pub(super) const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of checksums that are kept for comparison.
 const CHECKSUMS_KEPT: usize = 16;
@@ -245,7 +246,7 @@ pub(super) async fn compact(core: Arc<Core>) {
 /// the leader completes membership changes that another one began.
 pub(super) async fn maintain_membership(core: Arc<Core>) {
     let mut ticks = Ticker::every(MEMBERSHIP_INTERVAL);
-    let mut unfinished = None;
+    let (mut unfinished, mut silent_since) = (None, BTreeMap::new());
     while ticks.tick(&core).await {
         let view = core.view();
         let cluster_id = view.state.cluster_id();
@@ -257,15 +258,17 @@ pub(super) async fn maintain_membership(core: Arc<Core>) {
             .await;
         }
         let leadership = core.leadership.borrow().clone();
-        // Raft keeps naming an unreachable leader.
-        if !core.is_leader() && core.last_leader_contact().elapsed() >= LEADERLESS_MAX {
+        if !leadership.ready {
+            silent_since.clear();
+        }
+        let membership = core.membership();
+        let addresses = membership.nodes().map(|(id, member)| (*id, member.rpc_addr.clone()));
+        core.followers.set_addresses(addresses.collect());
+        if core.is_leaderless() {
             check_membership(&core).await;
             continue;
         }
         let Some(leader) = leadership.leader else { continue };
-        let membership = core.membership();
-        let addresses = membership.nodes().map(|(id, member)| (*id, member.rpc_addr.clone()));
-        core.followers.set_addresses(addresses.collect());
         let known = membership.get_node(&core.me.id);
         if leader.id == core.me.id {
             if cluster_id == 0 && leadership.ready {
@@ -274,6 +277,7 @@ pub(super) async fn maintain_membership(core: Arc<Core>) {
             if leadership.ready {
                 core.finish_change(&mut unfinished).await;
                 core.remove_retired().await;
+                core.replace_silent(&mut silent_since).await;
             }
             if known.is_some_and(|known| *known != Member::from(&core.me)) {
                 // The leader is a voter already: this only updates its addresses.
@@ -282,29 +286,34 @@ pub(super) async fn maintain_membership(core: Arc<Core>) {
         } else if known.is_none_or(|known| *known != Member::from(&core.me)) || !core.is_voter() {
             let asked =
                 core.call_peer(&leader, PeerCall::Join(core.join_call()), true, CALL_TIMEOUT).await;
-            stop_if_retired(&core, asked);
+            handle_join_answer(&core, asked);
         }
     }
 }
 
-fn stop_if_retired(core: &Core, answer: Result<PeerReply, CallError>) {
+fn handle_join_answer(core: &Core, answer: Result<PeerReply, CallError>) {
+    core.record_standby(&answer);
     if let Err(CallError::Retired(message)) = answer {
         core.fail(message);
     }
 }
 
+/// Tells all servers that it can find where this one is, and learns whether it is still a member.
 async fn check_membership(core: &Arc<Core>) {
-    for server in core.members() {
-        if server.id != core.me.id {
-            let asked = core
-                .call_peer(&server, PeerCall::Join(core.join_call()), false, CALL_TIMEOUT)
-                .await;
-            stop_if_retired(core, asked);
-        }
-    }
+    let others = core.members().into_iter().filter(|server| server.id != core.me.id);
+    let asked = others.chain(core.discovery.newcomers()).map(|server| async move {
+        let call = PeerCall::Join(core.join_call());
+        handle_join_answer(core, core.call_peer(&server, call, false, CALL_TIMEOUT).await);
+    });
+    futures::future::join_all(asked).await;
 }
 
 impl Core {
+    /// Whether it has had no leader for a while. Raft keeps naming an unreachable one.
+    pub(super) fn is_leaderless(&self) -> bool {
+        !self.is_leader() && self.last_leader_contact().elapsed() >= LEADERLESS_MAX
+    }
+
     /// The request with which this server joins, or updates its addresses.
     pub(super) fn join_call(&self) -> JoinCall {
         JoinCall {
@@ -313,6 +322,7 @@ impl Core {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: self.tuning().format,
             replace: false,
+            expect: self.expect(),
         }
     }
 

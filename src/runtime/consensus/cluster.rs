@@ -25,6 +25,9 @@ impl Core {
         call: PeerCall,
         forwarded: bool,
     ) -> Result<PeerReply, CallError> {
+        if let PeerCall::Join(join) = &call {
+            self.record_announcement(&join.server);
+        }
         match call {
             PeerCall::Status => Ok(PeerReply::Status(Box::new(self.status()))),
             PeerCall::Propose(requests) => self.propose_forwarded(&requests).await,
@@ -68,6 +71,9 @@ impl Core {
             zk: self.zk_endpoint.get().cloned().unwrap_or_default(),
             clock_offset,
             controller_errors: self.controller_errors.recent(),
+            expect: self.expect(),
+            process_id: self.discovery.process_id,
+            foreign_addresses: self.discovery.foreign_addresses(),
         }
     }
 

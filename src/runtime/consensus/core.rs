@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::config::{Config, Tuning};
 use super::controller::ControllerErrors;
 use super::declared::Declaration;
+use super::discovery::Discovery;
 use super::followers::FollowerTracker;
 use super::handle::{Leadership, ReadError, View};
 use super::large::OwnReplies;
@@ -85,6 +86,9 @@ pub(super) struct Core {
     pub(super) zk_endpoint: OnceLock<ZkEndpoint>,
     /// Set with `--expect`.
     pub(super) declaration: OnceLock<Declaration>,
+    pub(super) discovery: Discovery,
+    /// The leader's last reason for not making this server a voter.
+    pub(super) join_refusal: watch::Sender<Option<String>>,
 }
 
 impl std::fmt::Debug for Core {
@@ -167,7 +171,10 @@ impl Core {
         forwarded: bool,
         timeout: Duration,
     ) -> Result<PeerReply, CallError> {
-        self.peers.call(&server.rpc_addr, server.id, call, forwarded, timeout).await
+        let moved = self.followers.moved_to(server.id);
+        self.peers
+            .call(moved.as_ref().unwrap_or(&server.rpc_addr), server.id, call, forwarded, timeout)
+            .await
     }
 
     /// Sends a request to `leader`, and cancels it when another server becomes the leader. If the

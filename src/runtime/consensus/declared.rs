@@ -1,15 +1,31 @@
 //! Consensus of a server with `--expect`: every founder starts with the same first entry, which makes
 //! all of them voters, so that nothing is committed before a majority has the cluster on disk.
+//!
+//! Later the cluster keeps that number of voters. A further server is a learner until a voter is
+//! silent, and then takes its place in one change. Silence is no proof that a server is gone, so it
+//! is not retired: if it returns with its data, it is a learner in its turn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
+use tokio::time::Instant;
 
 use super::config::StartError;
 use super::core::Core;
 use super::handle::Consensus;
-use super::types::Member;
+use super::membership::{CATCH_UP_ENTRIES, Change, is_voter};
+use super::peers::{CallError, PeerCall, PeerReply};
+use super::types::{Member, StoredMembership};
 use crate::model::server::{Founders, Server};
+use crate::state::Command;
+use crate::state::access::AccessChange;
+
+/// While a learner waits, a member that does not answer for this long loses its place.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The beginning of the answer to a server for which there is no place.
+const STANDBY: &str = "this server does not vote";
 
 /// What a server with `--expect` knows at its start.
 #[derive(Debug)]
@@ -21,6 +37,115 @@ pub(super) struct Declaration {
 impl Core {
     pub(super) fn founders(&self) -> Option<&Founders> {
         self.declaration.get()?.founders.as_ref()
+    }
+
+    /// This server's `--expect`; 0: none.
+    pub(super) fn expect(&self) -> u32 {
+        self.declaration.get().map_or(0, |declaration| declaration.expect as u32)
+    }
+
+    /// Fails if the cluster has all its voters. The larger `--expect` counts, since the new servers
+    /// of a growing cluster have it first. A server without one is added by an operator.
+    pub(super) fn check_free_place(
+        &self,
+        membership: &StoredMembership,
+        expect: u32,
+    ) -> Result<(), CallError> {
+        let (voters, wanted) = (membership.voter_ids().count(), expect.max(self.expect()));
+        if expect == 0 || voters < wanted as usize {
+            return Ok(());
+        }
+        Err(CallError::NotDone(format!(
+            "{STANDBY}: the cluster has {voters} voters, and --expect is {wanted}. It takes the \
+             place of one that is removed, or does not answer for {} s; to grow the cluster, raise \
+             --expect",
+            SILENCE_TIMEOUT.as_secs()
+        )))
+    }
+
+    /// Remembers whether the answer to a request to join says that there is no place; returns that.
+    pub(super) fn record_standby(&self, answer: &Result<PeerReply, CallError>) -> bool {
+        let Err(CallError::NotDone(why)) = answer else { return false };
+        let is_standby = why.starts_with(STANDBY);
+        if is_standby && self.join_refusal.send_replace(Some(why.clone())).as_ref() != Some(why) {
+            tracing::warn!("{why}");
+        }
+        is_standby
+    }
+
+    /// Ends the `admin.token` of a server that has left. It makes a new one at its next start.
+    async fn revoke_token_of(&self, server: &Server) {
+        let (state, creator) = (self.view().state, format!("server {}", server.name));
+        let Some(token) = state.access().tokens().find(|one| one.created_by == creator) else {
+            return;
+        };
+        let change = AccessChange::RevokeToken { name: token.name.clone() };
+        if let Err(error) = self.write_one(Command::ChangeAccess(Box::new(change))).await {
+            tracing::warn!(%error, "token {} is still valid; revoke it", token.name);
+        }
+    }
+
+    /// On the leader: gives a learner the place of a silent voter, and drops silent learners.
+    pub(super) async fn replace_silent(&self, silent_since: &mut BTreeMap<u64, Instant>) {
+        let membership = self.membership();
+        if membership.nodes().all(|(id, _)| is_voter(&membership, *id)) {
+            return silent_since.clear();
+        }
+        let asked = self.members().into_iter().map(|server| async move {
+            let status = match self.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await
+            {
+                Ok(PeerReply::Status(status)) => Some(status),
+                _ => None,
+            };
+            (server, status)
+        });
+        let (last, now) = (self.view().applied_index, Instant::now());
+        let (before, mut overdue, mut waiting) = (std::mem::take(silent_since), Vec::new(), None);
+        for (server, status) in join_all(asked).await {
+            match status {
+                _ if server.id == self.me.id => {}
+                None => {
+                    let since = before.get(&server.id).copied().unwrap_or(now);
+                    silent_since.insert(server.id, since);
+                    overdue.extend((since + SILENCE_TIMEOUT <= now).then_some(server));
+                }
+                Some(status) => {
+                    let is_waiting = !is_voter(&membership, server.id)
+                        && status.applied_index + CATCH_UP_ENTRIES >= last
+                        && self.check_free_place(&membership, status.expect).is_err();
+                    waiting = waiting.or(is_waiting.then_some(server));
+                }
+            }
+        }
+        let (voters, learners): (Vec<_>, Vec<_>) =
+            overdue.into_iter().partition(|server| is_voter(&membership, server.id));
+        let (change, old, what) = match (voters.first().zip(waiting), learners.first()) {
+            (Some((old, new)), _) => {
+                let kept = membership.voter_ids().filter(|id| *id != old.id);
+                let change = Change::ReplaceAllVoters(kept.chain([new.id]).collect());
+                (
+                    change,
+                    old,
+                    format!("server {} does not answer; {} takes its place", old.name, new.name),
+                )
+            }
+            (None, Some(old)) if self.expect() > 0 => {
+                let change = Change::RemoveNodes(BTreeSet::from([old.id]));
+                (change, old, format!("learner {} does not answer, and is removed", old.name))
+            }
+            _ => return,
+        };
+        let decide = |now: &StoredMembership| {
+            Ok((now.log_id() == membership.log_id()).then(|| change.clone()))
+        };
+        match self.change_members(false, decide).await {
+            Ok(()) if self.membership().log_id() == membership.log_id() => {}
+            Ok(()) => {
+                tracing::warn!("{what}");
+                self.revoke_token_of(old).await;
+            }
+            Err(error) => tracing::warn!(%error, "can't change the membership; retrying"),
+        }
     }
 }
 
@@ -67,6 +192,11 @@ impl Consensus {
         let mut voters = self.members();
         voters.retain(|server| membership.voter_ids().any(|id| id == server.id));
         voters
+    }
+
+    /// Why this server does not vote, if the cluster has no place for it.
+    pub fn standby_reason(&self) -> Option<String> {
+        self.core().join_refusal.borrow().clone().filter(|_| !self.is_full_member())
     }
 
     /// Whether this server counts for every majority of a cluster that is completely founded.

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use crate::model::server::Server;
+
 /// The addresses and progress of followers.
 #[derive(Debug, Default)]
 pub(super) struct FollowerTracker {
     addresses: Mutex<BTreeMap<u64, String>>,
+    /// The members that were found elsewhere: the address in the membership, and the new one.
+    moved: Mutex<BTreeMap<u64, (String, String)>>,
     abandon_before: AtomicU64,
     /// For each member, a term in which this server was the leader, and the last entry that the
     /// member acknowledged in it.
@@ -18,12 +22,31 @@ impl FollowerTracker {
     /// Sets the addresses of the members. openraft keeps using the address with which a connection
     /// was created.
     pub(super) fn set_addresses(&self, addresses: BTreeMap<u64, String>) {
+        let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        moved.retain(|id, (stored, _)| addresses.get(id) == Some(stored));
         *self.addresses.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+    }
+
+    /// Uses another address for a member until the membership changes it; none: that one again.
+    /// Returns whether this is new.
+    pub(super) fn set_moved(&self, member: &Server, to: Option<&str>) -> bool {
+        let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(to) = to else { return moved.remove(&member.id).is_some() };
+        let entry = (member.rpc_addr.clone(), to.to_owned());
+        moved.insert(member.id, entry.clone()) != Some(entry)
+    }
+
+    /// Where a member was found, if that is not its address in the membership.
+    pub(super) fn moved_to(&self, id: u64) -> Option<String> {
+        let moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        moved.get(&id).map(|(_, to)| to.clone())
     }
 
     /// The address of a member, if it is known.
     pub(super) fn address(&self, id: u64) -> Option<String> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        let stored =
+            || self.addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        self.moved_to(id).or_else(stored)
     }
 
     /// Records that a member has acknowledged entry `index` to the leader of `term`.

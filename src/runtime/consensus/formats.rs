@@ -12,7 +12,7 @@ use super::core::Core;
 use super::peers::{PeerCall, PeerReply};
 use crate::fault;
 use crate::limits::REQUEST_BYTES_MAX;
-use crate::state::format::FORMAT;
+use crate::state::format::{FORMAT, FOURTH};
 use crate::state::{Command, Request};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,8 +64,12 @@ pub(super) fn check_supported(format: u32, known: u32) -> Result<(), String> {
 /// On the leader: raises the cluster's format to the newest that all members support.
 pub(super) async fn raise(core: Arc<Core>) {
     let mut ticks = Ticker::every(CHECK_INTERVAL);
+    let mut are_roles_done = false;
     while ticks.tick(&core).await {
         let now = core.view().state.format();
+        if !are_roles_done && now >= FOURTH && core.leadership.borrow().ready {
+            are_roles_done = extend_roles(&core).await;
+        }
         if now >= core.tuning().format || !core.leadership.borrow().ready {
             continue;
         }
@@ -82,8 +86,15 @@ pub(super) async fn raise(core: Arc<Core>) {
                 to = format,
                 "raised the cluster's format: all servers support it"
             );
+            are_roles_done = format >= FOURTH && extend_roles(&core).await;
         }
     }
+}
+
+/// Not a part of raising the format, since the state does not say when format 3 began.
+async fn extend_roles(core: &Core) -> bool {
+    let Some(change) = core.view().state.role_extension() else { return true };
+    core.write_one(change.into()).await.is_ok()
 }
 
 /// The newest common format; none if a member does not answer. A server that joins meanwhile

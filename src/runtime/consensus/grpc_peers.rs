@@ -127,9 +127,9 @@ impl GrpcPeers {
                     .map_err(|error| CallError::Unknown(error.to_string()))?;
                 PeerReply::Status(Box::new(status))
             }
-            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace }) => {
+            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace, expect }) => {
                 let server = Some(server.into());
-                let message = JoinRequest { server, version, cluster_id, format, replace };
+                let message = JoinRequest { server, version, cluster_id, format, replace, expect };
                 let reply = client.join(self.request(options, message)).await.map_err(failed)?;
                 PeerReply::Joined { cluster_id: reply.into_inner().cluster_id }
             }
@@ -197,6 +197,9 @@ impl From<PeerStatus> for StatusReply {
             zk_tls_addr: status.zk.tls.unwrap_or_default(),
             zk_settings: status.zk.settings,
             clock_offset_ms: status.clock_offset,
+            expect: status.expect,
+            process_id: status.process_id,
+            foreign_addresses: status.foreign_addresses,
             controller_errors: status
                 .controller_errors
                 .into_iter()
@@ -225,6 +228,9 @@ impl TryFrom<StatusReply> for PeerStatus {
             version: crate::state::format::release(reply.version, reply.format),
             format: reply.format,
             clock_offset: reply.clock_offset_ms,
+            expect: reply.expect,
+            process_id: reply.process_id,
+            foreign_addresses: reply.foreign_addresses,
             controller_errors: reply
                 .controller_errors
                 .into_iter()

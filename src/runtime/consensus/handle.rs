@@ -124,6 +124,8 @@ pub struct MemberStatus {
     pub zk: ZkEndpoint,
     /// By how many milliseconds its clock is ahead of cluster time, if it has reported that.
     pub clock_ahead: Option<i64>,
+    /// The addresses of its `--join` that belong to another cluster.
+    pub foreign_addresses: Vec<String>,
 }
 
 /// The handle to consensus for other modules. Clones share it.
@@ -391,6 +393,10 @@ impl Consensus {
                 controller_errors: status
                     .iter()
                     .flat_map(|status| status.controller_errors.clone())
+                    .collect(),
+                foreign_addresses: status
+                    .iter()
+                    .flat_map(|status| status.foreign_addresses.clone())
                     .collect(),
                 zk: status.map(|status| status.zk).unwrap_or_default(),
             });

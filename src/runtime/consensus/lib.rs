@@ -19,6 +19,7 @@ pub mod controller;
 mod core;
 mod declared;
 pub mod directory;
+mod discovery;
 mod followers;
 mod formats;
 mod grpc_peers;

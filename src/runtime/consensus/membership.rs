@@ -14,6 +14,7 @@ use openraft::{ChangeMembers, Precondition};
 use tokio::time::Instant;
 
 use super::core::Core;
+use super::discovery::copy_error;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::types::{LogId, Member, StoredMembership, TypeConfig, Vote};
 use crate::limits::SERVERS_MAX;
@@ -26,14 +27,14 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a new member to catch up; it retries after that.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of entries that a new member may lack to become a voter.
-const CATCH_UP_ENTRIES: u64 = 64;
+pub(super) const CATCH_UP_ENTRIES: u64 = 64;
 /// Timeout for the status of a member.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Timeout for a new leader to take over.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-type Change = ChangeMembers<u64, Member>;
+pub(super) type Change = ChangeMembers<u64, Member>;
 
 /// The member with that name.
 fn by_name(membership: &StoredMembership, name: &str) -> Option<(u64, Member)> {
@@ -41,7 +42,7 @@ fn by_name(membership: &StoredMembership, name: &str) -> Option<(u64, Member)> {
     nodes.find(|(_, member)| member.name == name).map(|(id, member)| (*id, member.clone()))
 }
 
-fn is_voter(membership: &StoredMembership, id: u64) -> bool {
+pub(super) fn is_voter(membership: &StoredMembership, id: u64) -> bool {
     membership.voter_ids().any(|voter| voter == id)
 }
 
@@ -72,7 +73,7 @@ impl Core {
     }
 
     /// Changes the membership repeatedly, until `decide` returns no change for the current members.
-    async fn change_members(
+    pub(super) async fn change_members(
         &self,
         retain: bool,
         decide: impl Fn(&StoredMembership) -> Result<Option<Change>, CallError>,
@@ -117,7 +118,7 @@ impl Core {
     /// Adds a server: first as a learner, then as a voter when it has caught up. Members also use
     /// it to update their addresses, and to learn that they were removed.
     pub(super) async fn admit(&self, join: JoinCall) -> Result<PeerReply, CallError> {
-        let JoinCall { server, cluster_id, version, format, replace } = join;
+        let JoinCall { server, cluster_id, version, format, replace, expect } = join;
         // A new server that became the leader before its own admission was answered knows its
         // cluster only from the state, and must not refuse itself.
         let ours = match self.identity().cluster_id {
@@ -156,6 +157,15 @@ impl Core {
             self.remove_replaced(&server).await?;
         }
         let (id, member) = (server.id, Member::from(&server));
+        let stored = self.membership().get_node(&id).map(|known| known.rpc_addr.clone());
+        if let Some(old) = stored.filter(|old| *old != server.rpc_addr)
+            && let Ok(status) = self.status_at(&old, id).await
+            && status.server.rpc_addr != server.rpc_addr
+        {
+            let why = copy_error(&server, &old);
+            tracing::warn!("{why}");
+            return Err(CallError::Retired(why));
+        }
         self.change_members(true, |membership| self.decide_admission(membership, &server)).await?;
         self.wait_caught_up(id).await?;
         self.change_members(true, |membership| {
@@ -163,7 +173,10 @@ impl Core {
                 return Ok(None);
             }
             match membership.get_node(&id) {
-                Some(_) => Ok(Some(Change::AddVoterIds(BTreeSet::from([id])))),
+                Some(_) => {
+                    self.check_free_place(membership, expect)?;
+                    Ok(Some(Change::AddVoterIds(BTreeSet::from([id]))))
+                }
                 None => {
                     let name = &member.name;
                     Err(CallError::NotDone(format!("server {name} was removed while it joined")))

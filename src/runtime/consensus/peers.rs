@@ -44,6 +44,8 @@ pub struct JoinCall {
     pub format: u32,
     /// Remove a member with the same name and another ID, unless it answers.
     pub replace: bool,
+    /// Its `--expect`; 0: none.
+    pub expect: u32,
 }
 
 /// The reply to a [`PeerCall`].
@@ -101,6 +103,12 @@ pub struct PeerStatus {
     /// By how many milliseconds its clock is ahead of log time, if it knows that.
     pub clock_offset: Option<i64>,
     pub controller_errors: Vec<ControllerError>,
+    /// Its `--expect`; 0: none.
+    pub expect: u32,
+    /// Differs between copies of one data directory.
+    pub process_id: u64,
+    /// The addresses of its `--join` that belong to another cluster.
+    pub foreign_addresses: Vec<String>,
 }
 
 /// Why a call failed.
@@ -112,7 +120,7 @@ pub enum CallError {
     /// Nothing was done, and a retry would fail too.
     #[error("{0}")]
     Refused(String),
-    /// The calling server was removed from the cluster and has to stop.
+    /// The calling server has to stop: it was removed from the cluster, or is a copy of a member.
     #[error("{0}")]
     Retired(String),
     /// It may or may not have been done.

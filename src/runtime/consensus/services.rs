@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
+use super::channels::{CLUSTER, FORWARDED, NOT_DONE, OTHER_CLUSTER, RETIRED, TO, number};
 use super::core::Core;
 use super::fast_failover::LeaderConnection;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
@@ -75,7 +75,7 @@ impl RaftService {
         }
         let (theirs, ours) = (number(request, CLUSTER), self.0.identity().cluster_id);
         if theirs != 0 && ours != 0 && theirs != ours {
-            return Err(Status::failed_precondition("this server belongs to another cluster"));
+            return Err(Status::failed_precondition(OTHER_CLUSTER));
         }
         Ok(())
     }
@@ -272,8 +272,9 @@ impl Cluster for RaftService {
             server.ok_or_else(|| Status::invalid_argument("the request names no server"))?;
         let server = server.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (cluster_id, version) = (message.cluster_id, message.version.clone());
-        let (format, replace) = (message.format, message.replace);
-        let call = PeerCall::Join(JoinCall { server, cluster_id, version, format, replace });
+        let (format, replace, expect) = (message.format, message.replace, message.expect);
+        let call =
+            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace, expect });
         match self.dispatch(&request, call).await? {
             PeerReply::Joined { cluster_id } => Ok(Response::new(JoinReply { cluster_id })),
             _ => Err(unexpected_reply()),

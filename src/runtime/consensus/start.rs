@@ -20,6 +20,7 @@ use super::config::{Config, OpenError, StartError};
 use super::controller::ControllerErrors;
 use super::core::Core;
 use super::directory::{Directory, OsDirectory};
+use super::discovery::{self, Discovery};
 use super::followers::FollowerTracker;
 use super::grpc_peers::GrpcPeers;
 use super::handle::{Consensus, Leadership, View};
@@ -198,6 +199,8 @@ impl Consensus {
                 stopping: CancellationToken::new(),
                 tasks: TaskTracker::new(),
                 controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
+                discovery: Discovery::new(env.clock.random()),
+                join_refusal: watch::Sender::new(None),
                 env,
                 time,
                 metrics,
@@ -242,6 +245,7 @@ impl Consensus {
             };
             if started.is_ok() {
                 core.tasks.spawn(background::maintain_membership(core.clone()));
+                core.tasks.spawn(discovery::run(core.clone()));
             }
             started
         })
@@ -287,6 +291,10 @@ impl Core {
         // since, which only the others know.
         let was_joining = identity.joining && self.log.last().is_none();
         if !self.log.is_pristine() && !was_joining {
+            let stored = self.members().into_iter().find(|one| one.id == self.me.id);
+            if let Some(stored) = stored.filter(|stored| stored.rpc_addr != self.me.rpc_addr) {
+                self.check_not_copy(&stored).await.map_err(StartError::Refused)?;
+            }
             return Ok(());
         }
         if !self.config.join.is_empty() {
@@ -320,7 +328,12 @@ impl Core {
             let Some(addr) = addresses.pop_front() else { break };
             let addr = addr.as_str();
             let call = PeerCall::Join(JoinCall { replace, ..self.join_call() });
-            match self.peers.call(addr, 0, call, false, JOIN_TIMEOUT).await {
+            let answer = self.peers.call(addr, 0, call, false, JOIN_TIMEOUT).await;
+            if self.record_standby(&answer) {
+                // It is a learner now, and asks again as any member does.
+                return Ok(());
+            }
+            match answer {
                 Ok(PeerReply::Joined { cluster_id }) => {
                     self.change_identity(|identity| {
                         identity.cluster_id = cluster_id;

@@ -73,6 +73,14 @@ pub async fn all_addresses(net: &SharedNet, names: &[String]) -> Vec<String> {
     futures::future::join_all(lookups).await.concat()
 }
 
+/// The cause of a failed connection to a member.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the server belongs to another cluster: its certificate has another authority; check --join, or \
+     if the cluster was created again, see Majority lost in orch help backup"
+)]
+pub struct OtherClusterError;
+
 /// A shared network.
 pub type SharedNet = Arc<dyn Net>;
 

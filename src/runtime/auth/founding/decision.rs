@@ -173,9 +173,14 @@ fn among_empty(
     }
     if count < expect || !problems.is_empty() {
         let problems = problems.iter().fold(String::new(), |text, one| text + one.as_str() + "; ");
+        let remedy = if count < expect {
+            "start all servers of --join with the same settings"
+        } else {
+            "a cluster's data may be there. Start that server; to found a new cluster without it, \
+             take its address out of DNS, or list only the other addresses in --join"
+        };
         return FoundingStep::Wait(format!(
-            "waiting for servers: {count} of {expect} answer ({answering}); {problems}start all \
-             servers of --join with the same settings"
+            "waiting for servers: {count} of {expect} answer ({answering}); {problems}{remedy}"
         ));
     }
     let is_missing = |old: &&Server| founders.servers.iter().all(|new| new.name != old.name);

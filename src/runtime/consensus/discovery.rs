@@ -1,0 +1,184 @@
+//! Asks the addresses of `--join` who answers there. This finds members whose stored addresses are
+//! out of date, other clusters, and the original of a copied data directory.
+//!
+//! A member that was found elsewhere is only called there; the leader changes the membership.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::Instant as _;
+use tokio::time::Instant;
+
+use super::background::{LEADERLESS_MAX, Ticker};
+use super::channels::OTHER_CLUSTER;
+use super::core::Core;
+use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
+use crate::model::server::Server;
+use crate::net::{OtherClusterError, all_addresses};
+
+const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
+/// With a leader, only other clusters are of interest.
+const USUAL_INTERVAL: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What this server has found.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    pub(super) process_id: u64,
+    found: Mutex<Findings>,
+}
+
+#[derive(Debug, Default)]
+struct Findings {
+    /// The new addresses that members have sent, for a server whose `--join` lacks them.
+    announced: BTreeMap<u64, String>,
+    /// Servers of this cluster that are not in its membership as this server knows it.
+    newcomers: Vec<Server>,
+    foreign: Vec<String>,
+}
+
+impl Discovery {
+    pub(super) fn new(process_id: u64) -> Self {
+        Self { process_id, found: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Findings> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn foreign_addresses(&self) -> Vec<String> {
+        self.lock().foreign.clone()
+    }
+
+    pub(super) fn newcomers(&self) -> Vec<Server> {
+        self.lock().newcomers.clone()
+    }
+}
+
+/// The refusal of a server that has the ID of the running one at `original`.
+pub(super) fn copy_error(server: &Server, original: &str) -> String {
+    format!(
+        "server {} is already running at {original}, and the one at {} has a copy of its data \
+         directory; to add a server, start it with an empty one and another --name",
+        server.name, server.rpc_addr
+    )
+}
+
+pub(super) async fn run(core: Arc<Core>) {
+    let (mut ticks, mut due) = (Ticker::every(LEADERLESS_INTERVAL), Instant::now());
+    while ticks.tick(&core).await {
+        if core.lacks_majority() || Instant::now() >= due {
+            due = Instant::now() + USUAL_INTERVAL;
+            core.stopping.run_until_cancelled(core.discover()).await;
+        }
+    }
+}
+
+impl Core {
+    /// Whether it has no leader, or leads without answers: Raft does not depose such a leader.
+    fn lacks_majority(&self) -> bool {
+        let acked = self.raft_metrics(|metrics| metrics.last_quorum_acked);
+        self.is_leaderless()
+            || (acked.is_some_and(|at| at.elapsed() >= LEADERLESS_MAX) && self.members().len() > 1)
+    }
+
+    /// The status of the server `id` (0: any) at exactly this address.
+    pub(super) async fn status_at(&self, addr: &str, id: u64) -> Result<PeerStatus, CallError> {
+        match self.peers.call(addr, id, PeerCall::Status, true, CALL_TIMEOUT).await? {
+            PeerReply::Status(status) => Ok(*status),
+            _ => Err(CallError::Unknown("unexpected answer".to_owned())),
+        }
+    }
+
+    /// Fails if another process answers with this server's ID at the address of `stored`.
+    pub(super) async fn check_not_copy(&self, stored: &Server) -> Result<(), String> {
+        match self.status_at(&stored.rpc_addr, self.me.id).await {
+            Ok(status) if status.process_id != self.discovery.process_id => {
+                Err(copy_error(&self.me, &stored.rpc_addr))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn record_announcement(&self, server: &Server) {
+        let membership = self.membership();
+        if membership.get_node(&server.id).is_some_and(|known| known.rpc_addr != server.rpc_addr) {
+            self.discovery.lock().announced.insert(server.id, server.rpc_addr.clone());
+        }
+    }
+
+    async fn is_foreign(&self, addr: &str, error: &CallError) -> bool {
+        match error {
+            CallError::Refused(message) => message == OTHER_CLUSTER,
+            // gRPC hides why a connection has failed.
+            CallError::NotDone(_) => {
+                let connected = self.env.members.connect(addr.to_owned(), CALL_TIMEOUT).await;
+                connected.is_err_and(|error| {
+                    error.get_ref().is_some_and(|cause| cause.is::<OtherClusterError>())
+                })
+            }
+            CallError::Retired(_) | CallError::Unknown(_) => false,
+        }
+    }
+
+    async fn discover(&self) {
+        let (members, lacks_majority) = (self.members(), self.lacks_majority());
+        let listed = all_addresses(&self.env.net, &self.config.join).await;
+        let mut addresses = BTreeSet::from_iter(listed.iter().cloned());
+        let announced = std::mem::take(&mut self.discovery.lock().announced);
+        if lacks_majority {
+            addresses.extend(announced.into_values());
+            addresses.extend(members.iter().map(|member| member.rpc_addr.clone()));
+            addresses.extend(members.iter().filter_map(|one| self.followers.moved_to(one.id)));
+        }
+        let asked = addresses.into_iter().map(|addr| async move {
+            let status = self.status_at(&addr, 0).await;
+            let is_foreign = match &status {
+                Ok(_) => false,
+                Err(error) => self.is_foreign(&addr, error).await,
+            };
+            (addr, status.ok(), is_foreign)
+        });
+        let (mut foreign, mut answers) = (Vec::new(), BTreeMap::new());
+        for (addr, status, is_foreign) in join_all(asked).await {
+            foreign.extend((is_foreign && listed.contains(&addr)).then(|| addr.clone()));
+            answers.extend(status.map(|status| (addr, status)));
+        }
+        if lacks_majority {
+            members.iter().for_each(|member| self.locate(member, &answers));
+        }
+        let is_new = |server: &&Server| members.iter().all(|member| member.id != server.id);
+        let servers = answers.values().filter(|one| one.cluster_id != 0).map(|one| &one.server);
+        let mut found = self.discovery.lock();
+        found.newcomers = servers.filter(is_new).cloned().collect();
+        for addr in foreign.iter().filter(|addr| !found.foreign.contains(addr)) {
+            tracing::warn!("{addr} of --join belongs to another cluster");
+        }
+        found.foreign = foreign;
+    }
+
+    /// Calls a member where it has answered, unless its stored address does too.
+    fn locate(&self, member: &Server, answers: &BTreeMap<String, PeerStatus>) {
+        let is_it = |status: &&PeerStatus| status.server.id == member.id;
+        let at_stored = answers.get(&member.rpc_addr).filter(is_it);
+        if member.id == self.me.id {
+            if at_stored.is_some_and(|other| other.process_id != self.discovery.process_id) {
+                self.fail(copy_error(&self.me, &member.rpc_addr));
+            }
+            return;
+        }
+        let found: BTreeSet<&str> =
+            answers.values().filter(is_it).map(|one| one.server.rpc_addr.as_str()).collect();
+        let to = found.first().copied().filter(|_| at_stored.is_none() && found.len() == 1);
+        if at_stored.is_none() && found.len() > 1 {
+            tracing::warn!(?found, "server {} runs twice; stop the copy", member.name);
+        }
+        if self.followers.set_moved(member, to)
+            && let Some(to) = to
+        {
+            tracing::info!("server {} has moved from {} to {to}", member.name, member.rpc_addr);
+        }
+    }
+}
