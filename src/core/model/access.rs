@@ -297,6 +297,22 @@ impl From<Permission> for String {
 }
 
 impl Role {
+    /// The permissions of format 3 that someone lacks to grant the built-in roles as in format 2.
+    pub fn missing_since_format_2(has: impl Fn(Permission) -> bool) -> BTreeSet<Permission> {
+        let grants = [Kind::Token, Kind::Role].map(|kind| Permission::new(Verb::Write, kind));
+        let may_grant = grants.into_iter().any(&has);
+        let of = |role: Self| Permission::all().filter(move |one| role.allows(*one));
+        // Within a project, those of the whole cluster are not needed.
+        let is_covered = |role: &Self| {
+            of(*role).all(|one| {
+                one.needs_third_format() || has(one) || (may_grant && !one.is_in_project())
+            })
+        };
+        let all = Self::ALL.iter().copied().filter(is_covered).flat_map(of);
+        all.filter(|one| one.needs_third_format() && !one.is_part_of_privileged() && !has(*one))
+            .collect()
+    }
+
     /// Whether the role includes a permission. Host access for tasks and running commands in tasks
     /// are in no role but `admin`: they are granted to tokens individually.
     pub fn allows(self, permission: Permission) -> bool {

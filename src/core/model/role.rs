@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::access::{Kind, Permission};
+use super::access::{Kind, Permission, Role};
 use super::name::{IssuerName, JobId, ProjectName, RoleName, TokenName};
 use super::source::SourceId;
 use super::time::Timestamp;
@@ -104,6 +104,13 @@ pub struct CustomRole {
     pub changed_at: Timestamp,
     /// The caller that wrote it.
     pub changed_by: String,
+}
+
+impl CustomRole {
+    /// See [`Role::missing_since_format_2`].
+    pub fn missing_since_format_2(&self) -> BTreeSet<Permission> {
+        Role::missing_since_format_2(|permission| self.rules.contains(&permission.into()))
+    }
 }
 
 /// The subject of a role binding.

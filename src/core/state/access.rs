@@ -261,7 +261,7 @@ impl AccessTable {
         self.tokens.len() + self.join_tokens.len()
     }
 
-    fn put_token(&mut self, token: Arc<ApiToken>) {
+    pub(super) fn put_token(&mut self, token: Arc<ApiToken>) {
         self.drop_token(&token.name.clone());
         if token.name.as_str() != ANONYMOUS_TOKEN {
             self.by_digest.insert(token.digest, token.name.clone());

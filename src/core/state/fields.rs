@@ -61,6 +61,9 @@ macro_rules! define_state {
             pub(crate) backlog: Vector<Remainder>,
             /// In the state of a snapshot of one project: that project.
             pub(crate) only_project: Option<ProjectName>,
+            /// When the cluster left format 2, if this state has applied that entry itself. Not part
+            /// of a snapshot, so apply must not read it.
+            pub(crate) third_since: Option<crate::model::time::Timestamp>,
             // Indexes, derived from `jobs`, `nodes` and `allocs`, and not part of a snapshot.
             pub(crate) needed_by: NeededBy,
             pub(crate) autoscaled: OrdSet<JobId>,

@@ -48,7 +48,8 @@ pub const THIRD: u32 = 3;
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
 /// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
 /// faults of nodes; canaries that grow with their share, and checks that fail while paused;
-/// `metrics.job`; PagerDuty, filters of receivers and silences, and inhibition by receiver.
+/// `metrics.job`; PagerDuty, filters of receivers and silences, and inhibition by receiver; roles
+/// of format 2 that gain the permissions of format 3.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -225,6 +226,7 @@ impl ApplyContext<'_> {
             self.begin_volumes();
         }
         if reaches_third {
+            self.state.third_since = Some(self.stamp.at);
             self.revoke_tokens_of_other_servers();
         }
         Ok(Reply::Done)

@@ -208,3 +208,12 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 }
+
+impl State {
+    /// Whether the snapshot that is being uploaded is that of one project. Reads all of it.
+    pub fn is_project_staged(&self) -> bool {
+        let mut pieces = StagedReader { next: self.staging.chunks.iter(), rest: &[] };
+        snapshot::read_up_to(&mut pieces, self.format())
+            .is_ok_and(|saved| saved.only_project.is_some())
+    }
+}

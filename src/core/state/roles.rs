@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::AccessTable;
 use super::event::AccessEvent;
-use super::format::{SECOND, THIRD};
+use super::format::{FOURTH, SECOND, THIRD};
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
@@ -16,6 +16,7 @@ use crate::model::access::{ApiToken, Permission, Role};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
 use crate::model::name::{IssuerName, ProjectName, RoleName};
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject, matches};
+use crate::model::time::Timestamp;
 use crate::model::work;
 
 /// A change of roles, bindings or issuers.
@@ -33,6 +34,9 @@ pub enum RoleChange {
     PutIssuer(Issuer),
     /// Removes an issuer with its logins and bindings.
     RemoveIssuer(IssuerName),
+    /// Gives the roles and tokens from before this time what the built-in roles that they cover have
+    /// gained in format 3.
+    ExtendOlderThan(Timestamp),
 }
 
 impl Change for RoleChange {
@@ -42,6 +46,7 @@ impl Change for RoleChange {
 
     fn format(&self) -> u32 {
         let needs_third = match self {
+            Self::ExtendOlderThan(_) => return FOURTH,
             Self::Put(role) => role.rules.iter().any(|rule| rule.permission.needs_third_format()),
             Self::Bind(one) | Self::Unbind(one) => matches!(one.subject, Subject::Source(_)),
             Self::PutIssuer(issuer) => {
@@ -337,6 +342,34 @@ impl State {
     pub fn roles(&self) -> &Roles {
         &self.roles
     }
+
+    /// The change that lets roles and tokens of format 2 grant the built-in roles again, if any needs
+    /// it and the end of that format is known.
+    pub fn role_extension(&self) -> Option<RoleChange> {
+        let since = self.third_since.filter(|_| self.time_set.index == 0)?;
+        let has_work = self.extended_roles(since).next().is_some()
+            || self.extended_tokens(since).next().is_some();
+        has_work.then_some(RoleChange::ExtendOlderThan(since))
+    }
+
+    fn extended_roles(&self, before: Timestamp) -> impl Iterator<Item = CustomRole> {
+        self.roles.custom().filter(move |role| role.changed_at <= before).filter_map(|role| {
+            let missing = role.missing_since_format_2();
+            let rules =
+                role.rules.iter().cloned().chain(missing.iter().copied().map(RoleRule::from));
+            (!missing.is_empty()).then(|| CustomRole { rules: rules.collect(), ..(**role).clone() })
+        })
+    }
+
+    fn extended_tokens(&self, before: Timestamp) -> impl Iterator<Item = ApiToken> {
+        let tokens = self.access.tokens().filter(|token| !token.allow.is_empty());
+        tokens.filter(move |token| token.created_at <= before).filter_map(|token| {
+            let missing =
+                Role::missing_since_format_2(|one| token.allows(one, token.project.as_ref()));
+            (!missing.is_empty())
+                .then(|| ApiToken { allow: &token.allow | &missing, ..(**token).clone() })
+        })
+    }
 }
 
 fn check_count(count: usize, max: usize, what: &str) -> Result<(), Rejected> {
@@ -384,6 +417,16 @@ impl ApplyContext<'_> {
                 }
                 roles.custom.remove(name).ok_or_else(|| Rejected::not_found("role", name))?;
                 self.emit_access(AccessEvent::RoleRemoved, name.as_str());
+            }
+            RoleChange::ExtendOlderThan(time) => {
+                let before = self.state.clone();
+                for role in before.extended_roles(*time) {
+                    self.emit_access(AccessEvent::RoleWritten, role.name.as_str());
+                    self.state.roles.put_row(RoleRow::Role(Arc::new(role)));
+                }
+                for token in before.extended_tokens(*time) {
+                    self.state.access.put_token(Arc::new(token));
+                }
             }
             RoleChange::Bind(binding) => self.bind(binding)?,
             RoleChange::Unbind(binding) => {

@@ -135,7 +135,7 @@ impl NamesBench {
         let now = self.env.clock.now();
         let last_heartbeat = state.nodes().map(|node| (node.name.clone(), now)).collect();
         let node_timeout = Millis::from_secs(10);
-        let inputs = PlanInputs { now, last_heartbeat, node_timeout, replacements: None };
+        let inputs = PlanInputs { now, last_heartbeat, node_timeout, ..PlanInputs::default() };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         self.propose(plan(&state, &inputs, &scope).commands).await?;
         let state = self.state();

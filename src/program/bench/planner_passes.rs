@@ -104,7 +104,7 @@ impl ScheduleBench {
         let now = self.now;
         let last_heartbeat = self.state.nodes().map(|node| (node.name.clone(), now)).collect();
         let node_timeout = Millis::from_secs(10);
-        let inputs = PlanInputs { now, last_heartbeat, node_timeout, replacements: None };
+        let inputs = PlanInputs { now, last_heartbeat, node_timeout, ..PlanInputs::default() };
         let begin = Instant::now();
         let plan = plan(&self.state, &inputs, scope);
         into.decide.push(begin.elapsed().as_secs_f64() * 1000.0);

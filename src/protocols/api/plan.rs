@@ -49,7 +49,7 @@ pub(super) async fn plan_jobs(
     Params(query): Params<PlanQuery>,
     file: JobFileBody,
 ) -> Result<Response, ProblemResponse> {
-    let specs = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let (mut specs, ignored) = file.jobs(&context, project(query.project.as_deref())?).await?;
     let known = context.consensus.views().borrow().state.clone();
     check_jobs(&caller, &known, Verb::Read, &specs)?;
     for spec in &specs {
@@ -59,6 +59,7 @@ pub(super) async fn plan_jobs(
         }
     }
     let view = context.view(query.consistency).await?;
+    crate::control::admission::fill_hidden(&caller, &view.state, &mut specs)?;
     let now = context.clock.now();
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
     let changes = images::changes(&context, &view.state, &specs, query.pull).await?;
@@ -68,7 +69,8 @@ pub(super) async fn plan_jobs(
         Ok((copy.plan_file(&specs, &changes)?, specs))
     });
     let (mut jobs, specs) = planned.await?;
-    for (plan, spec) in jobs.iter_mut().zip(&specs) {
+    for ((plan, spec), ignored) in jobs.iter_mut().zip(&specs).zip(ignored) {
+        plan.warnings.extend(ignored);
         if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
             plan.warnings
                 .extend(view.state.secrets().check(spec).err().map(|missing| missing.message));

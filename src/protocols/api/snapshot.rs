@@ -251,7 +251,12 @@ impl SnapshotUpload {
         let before = self.context.newest().await?.state;
         let is_whole = only.is_none() && !query.keep_zk;
         let sessions = before.zk().session_count() as u64;
-        if is_whole && sessions > 0 && before.format() < THIRD {
+        let staged = before.clone();
+        if is_whole
+            && sessions > 0
+            && before.format() < THIRD
+            && !crate::control::blocking(&self.context, move || staged.is_project_staged()).await?
+        {
             let detail = format!(
                 "{sessions} ZooKeeper sessions would see the tree go back, since not all servers run \
                  this release yet; upgrade every server, or stop ZooKeeper's clients first"

@@ -49,9 +49,10 @@ impl JobFileBody {
         self,
         context: &Context,
         project: ProjectName,
-    ) -> Result<Vec<JobSpec>, Problem> {
+    ) -> Result<jobfile::JobsWithWarnings, Problem> {
         self.parse(context, move |text, format| {
-            jobfile::read_in(text, format, &project).map_err(|all| invalid("job", all))
+            jobfile::read_with_warnings(None, text, format, &project)
+                .map_err(|all| invalid("job", all))
         })
         .await
     }
@@ -137,7 +138,7 @@ pub(super) async fn submit_jobs(
     file: JobFileBody,
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
     let bytes = file.body.len();
-    let jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let (jobs, ignored) = file.jobs(&context, project(query.project.as_deref())?).await?;
     // What they are checked against may have been written just now, at another server.
     let is_limited = !caller.may_all();
     let takes = |job: &JobSpec| {
@@ -216,6 +217,7 @@ pub(super) async fn submit_jobs(
             version,
             changed,
             warnings: [
+                ignored[i].clone(),
                 of_file[i].clone(),
                 images[i].warnings.clone(),
                 warn(&context, spec, bytes).await?,

@@ -171,7 +171,9 @@ pub(super) async fn read_readiness(
                 .into())
         }
         Ok(Ok(_)) if !context.consensus.is_full_member() => {
-            Err(Problem::unavailable("no_leader", "the server is still joining its cluster").into())
+            let why = context.consensus.standby_reason();
+            let why = why.unwrap_or_else(|| "the server is still joining its cluster".to_owned());
+            Err(Problem::unavailable("no_leader", why).into())
         }
         Ok(read) => Ok(read.map(|_| "ready\n")?),
         Err(_) => Err(Problem::unavailable(

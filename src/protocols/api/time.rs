@@ -1,5 +1,7 @@
 //! `/v1/time`: compares cluster time with the clocks of the servers, and sets it to them.
 
+use std::sync::Arc;
+
 use axum::extract::State;
 use axum::{Extension, Json};
 
@@ -13,7 +15,10 @@ use crate::http::extract::{NoIdempotencyKey, NoParams, Params};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::CLOCK_DIFFERENCE_MS;
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::role::CustomRole;
 use crate::model::time::ahead_or_behind;
+use crate::state::format::FOURTH;
 use crate::state::{Command, Rejected, RejectedCode, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] =
@@ -53,7 +58,7 @@ impl ClockSkew {
     }
 }
 
-/// Warnings about wrong clocks and a wrong number of servers, with the remedies.
+/// Warnings about wrong clocks, a wrong number of servers and outdated roles, with the remedies.
 pub(super) fn warnings(
     context: &Context,
     state: &ClusterState,
@@ -91,7 +96,29 @@ pub(super) fn warnings(
         let why = "start or remove servers, or change --expect, then check again";
         warning("servers", sentence, why, "orch server ls")
     });
-    clocks.into_iter().chain(authority).chain(expect).collect()
+    let roles = outdated_roles(state).map(|sentence| {
+        warning("roles", sentence, "add the permissions that they should have", "orch help upgrade")
+    });
+    clocks.into_iter().chain(authority).chain(expect).chain(roles).collect()
+}
+
+/// The roles that are meant to grant built-in ones, and have none of the permissions of format 3.
+fn outdated_roles(state: &ClusterState) -> Option<String> {
+    let is_outdated = |role: &&Arc<CustomRole>| {
+        let permissions = || role.rules.iter().map(|rule| rule.permission);
+        permissions()
+            .any(|one| one.verb == Verb::Write && matches!(one.kind, Kind::Token | Kind::Role))
+            && !permissions().any(Permission::needs_third_format)
+            && !role.missing_since_format_2().is_empty()
+    };
+    let roles = state.roles().custom().filter(|_| state.format() >= FOURTH).filter(is_outdated);
+    let names: Vec<_> = roles.map(|role| role.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "these roles lack the permissions on alerts and topics to grant built-in roles: {}",
+            names.join(", ")
+        )
+    })
 }
 
 /// Cluster time, with warnings if the clock of a server differs from it, or the certificate authority

@@ -218,6 +218,11 @@ impl CommitTrial {
     }
 
     fn try_job(&mut self, mut spec: JobSpec) -> Result<WriteAction, Problem> {
+        crate::control::admission::fill_hidden(
+            &self.caller,
+            &self.state,
+            std::slice::from_mut(&mut spec),
+        )?;
         check_jobs(&self.caller, &self.state, Verb::Write, std::slice::from_ref(&spec))?;
         allow_existing(&self.caller, &self.state, &mut spec);
         self.state.secrets().check(&spec)?;

@@ -52,6 +52,8 @@ pub(super) struct Inner {
     /// One permit for each decoded report. After a leader change, all agents report everything.
     pub(super) report_permits: Arc<Semaphore>,
     pub(super) peers: watch::Receiver<AgentPeers>,
+    /// When this server last failed to connect an agent in time.
+    pub(super) busy_at: watch::Sender<Option<tokio::time::Instant>>,
     /// Answers of agents for the planners.
     pub(super) fetched: mpsc::Sender<ImageFetchResult>,
     /// The limit on sessions through this server.
@@ -94,7 +96,9 @@ pub fn start(
     let (reports, reported) = mpsc::channel(HUB_QUEUE_MAX);
     supervisor.spawn(HubController { hub: owner, events, reported });
     let offers = OfferExchange::default();
+    let busy_at = watch::Sender::new(None);
     supervisor.spawn(PlanningLoop {
+        busy_at: busy_at.subscribe(),
         offers: offers.clone(),
         consensus: consensus.clone(),
         config,
@@ -120,6 +124,7 @@ pub fn start(
         sessions,
         supervisor,
         offers,
+        busy_at,
         stop,
     });
     let service = AgentsServer::new(AgentService { inner: inner.clone() })

@@ -41,6 +41,8 @@ pub struct Caller {
     pub audit: AuditRecord,
     /// None unless its request is traced.
     pub trace: Option<RequestTrace>,
+    /// Whether the cluster has a format in which no custom role can have the newer permissions.
+    is_format_2: bool,
     name: String,
 }
 
@@ -75,6 +77,7 @@ impl Caller {
             let memberships = state.projects().memberships(&token.name);
             caller.roles = memberships.filter(|_| token.holder.is_none()).cloned();
             caller.granted = state.roles().of(token);
+            caller.is_format_2 = state.format() < crate::state::format::THIRD;
         }
         caller
     }
@@ -111,6 +114,7 @@ impl Caller {
             is_counted: false,
             audit: AuditRecord::default(),
             trace: None,
+            is_format_2: false,
             name,
         }
     }
@@ -263,10 +267,16 @@ impl Caller {
         what: &str,
     ) -> Result<(), Problem> {
         let each = |rule: &RoleRule| self.needs_on(rule.permission, project, rule.names.as_deref());
-        rules.iter().try_for_each(each).map_err(|problem| {
+        let mut rules = rules.iter().filter(|rule| self.can_be_given(rule.permission));
+        rules.try_for_each(each).map_err(|problem| {
             let detail = format!("{what}, and {}", problem.detail);
             Problem { detail, ..problem }
         })
+    }
+
+    /// Whether a role can have the permission in this cluster's format. Others are not needed to grant.
+    pub fn can_be_given(&self, permission: Permission) -> bool {
+        !(self.is_format_2 && permission.needs_third_format())
     }
 
     /// Refuses a caller without full permissions; `what` is why they are needed.

@@ -10,7 +10,6 @@ use orch_consensus as consensus;
 use orch_env as env;
 use orch_env::clock;
 use orch_env::observe;
-#[cfg(test)]
 use orch_jobfile as jobfile;
 use orch_model as model;
 use orch_planner as planner;

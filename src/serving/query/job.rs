@@ -353,6 +353,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .into_iter()
             .chain(volume_warnings)
             .chain(standby(state, id, job))
+            .chain(outdated_nodes(state, job))
             .chain(incident::scrape_warning(state, id))
             .collect(),
         framework: framework::status(state, id, job),
@@ -586,6 +587,14 @@ fn standby(state: &State, id: &JobId, job: &Job) -> Vec<String> {
         })
     });
     sentences.collect()
+}
+
+fn outdated_nodes(state: &State, job: &Job) -> Option<String> {
+    let nodes = crate::planner::progress::skipped_nodes(state, job);
+    let (first, count) = (nodes.first()?, nodes.len());
+    Some(format!(
+        "{count} of its nodes take no new work, and keep an old version; see orch node status {first}"
+    ))
 }
 
 /// Warnings for the user when a job is submitted.

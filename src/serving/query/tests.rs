@@ -48,7 +48,8 @@ impl Cluster {
     fn plan(&mut self) {
         let last_heartbeat = BTreeMap::new();
         let node_timeout = Millis(10_000);
-        let inputs = PlanInputs { now: self.now, last_heartbeat, node_timeout, replacements: None };
+        let inputs =
+            PlanInputs { now: self.now, last_heartbeat, node_timeout, ..PlanInputs::default() };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         for command in plan(&self.state, &inputs, &scope).commands {
             self.apply(command);

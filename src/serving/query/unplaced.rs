@@ -21,6 +21,14 @@ const PLACED_WITHIN: Millis = Millis::from_secs(5);
 
 /// Why a replica that fits is not placed: its node is reserved for a job that has waited longer.
 pub(crate) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<String> {
+    if let Some(loss) = crate::planner::MassLoss::of(state, 0)
+        && state.allocs_of(&job.spec().id()).any(|alloc| loss.due_at(alloc) > Some(now))
+    {
+        return Some(
+            "over half of the nodes were lost at once, so their replicas are replaced slowly"
+                .to_owned(),
+        );
+    }
     let (other, node) =
         (now.since(job.current().at) > PLACED_WITHIN).then(|| node_reservation(state, now))??;
     (other != job.spec().id()).then(|| {

@@ -123,6 +123,13 @@ impl ReceiverQueue {
         self.alerts.get(id).is_some_and(|entry| entry.sent_at.is_some())
     }
 
+    /// The delivered alerts whose resolution would go to another group, or nowhere, with `new` settings.
+    pub fn regrouped_by<'q>(&'q self, new: &'q Receiver) -> impl Iterator<Item = &'q Alert> {
+        let sent = self.alerts.values().filter(|entry| entry.sent_at.is_some());
+        let alerts = sent.map(|entry| &*entry.alert);
+        alerts.filter(|alert| new.group_by != self.receiver.group_by || !new.matches(alert))
+    }
+
     pub(super) fn insert(&mut self, entry: QueuedAlert) {
         self.resolved += usize::from(entry.resolved_at.is_some());
         self.alerts.insert(entry.alert.id.clone(), Arc::new(entry));

@@ -67,13 +67,22 @@ fn verify(
         tallies.insert(spec.id(), JobTally { spec, replicas, nodes });
     }
     let live = [AllocStatus::Pending, AllocStatus::Starting, AllocStatus::Running];
+    // One that returns with its lost node runs beside its replacement, until the planner stops either.
+    let is_returned =
+        |node: &NodeName| positions.get(node).is_some_and(|at| !nodes[*at].losses.is_empty());
+    let successors =
+        allocs.iter().filter(|one| one.desired == Desired::Run && live.contains(&one.status));
+    let previous: BTreeSet<_> = successors.filter_map(|alloc| alloc.previous).collect();
+    let replaced =
+        allocs.iter().filter(|alloc| previous.contains(&alloc.id) && is_returned(&alloc.node));
+    let replaced: BTreeSet<_> = replaced.map(|alloc| alloc.id).collect();
     let mut checked = 0;
     for alloc in allocs.iter().filter(|alloc| live.contains(&alloc.status)) {
         let fault = |what: &str| format!("{}.{} on {}: {what}", alloc.job, alloc.index, alloc.node);
         let position = *positions.get(&alloc.node).ok_or_else(|| fault("unknown node"))?;
         let job = tallies.get_mut(&alloc.job).ok_or_else(|| fault("unknown job"))?;
         let (node, tally) = (nodes[position], &mut used[position]);
-        job.add(alloc, position)
+        job.add(alloc, position, replaced.contains(&alloc.id))
             .and_then(|()| suits(node, job.spec))
             .and_then(|()| tally.add_amounts(node, job.spec))
             .and_then(|()| tally.add_devices(node, job.spec, alloc))
@@ -167,8 +176,8 @@ impl NodeTally {
 }
 
 impl JobTally<'_> {
-    fn add(&mut self, alloc: &Allocation, node: usize) -> CheckOutcome {
-        if alloc.desired == Desired::Run {
+    fn add(&mut self, alloc: &Allocation, node: usize, is_replaced: bool) -> CheckOutcome {
+        if alloc.desired == Desired::Run && !is_replaced {
             ensure(u64::from(alloc.index) < wanted(self.spec), "the job has no such replica")?;
             ensure(self.replicas.insert(alloc.index), "placed twice")?;
         }

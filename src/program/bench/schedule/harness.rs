@@ -105,12 +105,8 @@ impl MemoryCluster {
     /// The commands of the next pass, if one is due.
     fn plan(&mut self) -> Option<Vec<Command>> {
         self.planner.observe(&self.state, self.now);
-        let inputs = PlanInputs {
-            now: self.now,
-            last_heartbeat: BTreeMap::new(),
-            node_timeout: Millis(u64::MAX),
-            replacements: None,
-        };
+        let inputs =
+            PlanInputs { now: self.now, node_timeout: Millis(u64::MAX), ..PlanInputs::default() };
         self.planner.is_due(self.now).then(|| self.planner.plan(&self.state, &inputs).commands)
     }
 

@@ -78,6 +78,8 @@ pub(super) async fn run(
         // No agent has failed, so each of these was a false alarm.
         let replaced = state.allocs().filter(|alloc| alloc.previous.is_some()).count();
         last.figures.insert("replaced_replicas", replaced as f64);
+        let lost = state.nodes().filter(|node| !node.losses.is_empty()).count();
+        last.figures.insert("lost_nodes", lost as f64);
     }
     Ok(samples)
 }

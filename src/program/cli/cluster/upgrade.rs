@@ -77,6 +77,12 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
         version = member.send(&program).await.map_err(unchanged)?;
         note(&format!("{}: received orch {version}", member.runs.server));
     }
+    if all.iter().any(is_old) {
+        note(
+            "warning: orch snapshot save of release 0.2.0 or older fails once all servers are \
+             upgraded; if a backup timer runs one, stop now and upgrade that machine first",
+        );
+    }
     if all.len() < 3 && all.iter().any(is_old) {
         note("warning: with fewer than 3 servers, writes wait while one restarts");
     }

@@ -89,7 +89,9 @@ pub(crate) async fn create_token(
         caller.needs_granted(granted, &format!("token {} would have", token.name))?;
     }
     let project = token.project.as_ref();
-    for permission in Permission::all().filter(|one| token.allows(*one, project)) {
+    for permission in
+        Permission::all().filter(|one| token.allows(*one, project) && caller.can_be_given(*one))
+    {
         caller.needs(permission, project).map_err(|problem| {
             let detail = format!(
                 "token {} would have more permissions than its creator: {}",

@@ -405,12 +405,7 @@ mod tests {
         for spec in files.iter().flat_map(|file| read(file, Format::Yaml).unwrap()) {
             apply(&mut state, Command::SubmitJob { spec: spec.into(), if_version: None });
         }
-        let inputs = PlanInputs {
-            now,
-            last_heartbeat: BTreeMap::new(),
-            node_timeout: Millis(10_000),
-            replacements: None,
-        };
+        let inputs = PlanInputs { now, node_timeout: Millis(10_000), ..PlanInputs::default() };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         for command in plan(&state, &inputs, &scope).commands {
             apply(&mut state, command);

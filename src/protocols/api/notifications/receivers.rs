@@ -191,6 +191,19 @@ pub(super) async fn put_receiver(
     if let Some(project) = &id.project {
         check_exists(&context, &caller, project).await?;
     }
+    let known = context.newest().await?.state;
+    if let Some(queue) = known.notifications().queue(&id)
+        && queue.receiver.kind == receiver.kind
+        && crate::server::notifications::has_incidents(&receiver, &put.destination)
+        && let Some(alert) = queue.regrouped_by(&receiver).next()
+    {
+        return Err(Problem::conflict(format!(
+            "the incident of {} would never be resolved with this grouping or these matchers; wait \
+             until its alerts resolve, or remove receiver {id} first and close its incidents by hand",
+            alert.name()
+        ))
+        .into());
+    }
     receiver.sealed = seal(&context, &id, &put.destination).await?;
     context
         .propose(&caller, None, NotificationChange::PutReceiver(Arc::new(receiver)).into())

@@ -44,8 +44,6 @@ pub struct TrustManager {
     pub hosted: Vec<(MemberId, Credentials)>,
     /// The open connections of members.
     pub connections: MemberConnections,
-    /// Where this server's API is, for its own command line.
-    pub api_url: String,
 }
 
 /// Why a server can't continue with its certificates.
@@ -230,7 +228,7 @@ impl TrustManager {
                 return Ok(());
             }
             let token = ApiToken {
-                digest: self.signer.new_admin(&self.api_url)?,
+                digest: self.signer.new_admin()?,
                 role: Some(Role::Admin),
                 created_at: now,
                 created_by: format!("server {}", consensus.me().name),

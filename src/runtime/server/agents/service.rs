@@ -28,6 +28,24 @@ pub(crate) const LEADER_KEY: &str = "orch-leader";
 /// How long a server that is becoming the leader lets callers wait.
 const LEADER_READY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A server that takes longer to connect an agent is too busy to judge those that are missing.
+const SLOW_ATTACH: Duration = Duration::from_secs(1);
+
+/// Reports an agent's wait for its stream as long as it is slow.
+async fn while_busy<T>(inner: &Inner, attach: impl Future<Output = T>) -> T {
+    let mut attach = std::pin::pin!(attach);
+    loop {
+        let began = Instant::now();
+        let done = timeout(SLOW_ATTACH, &mut attach).await;
+        if began.elapsed() >= SLOW_ATTACH {
+            inner.busy_at.send_replace(Some(Instant::now()));
+        }
+        if let Ok(done) = done {
+            return done;
+        }
+    }
+}
+
 /// Implements `orch.v1.Agents`.
 #[derive(Debug, Clone)]
 pub struct AgentService {
@@ -156,7 +174,7 @@ impl v1::agents_server::Agents for AgentService {
         }
         let (node, agent_id) = (spec.name.clone(), spec.agent_id);
         let fetches_images = hello.fetches_images;
-        self.register(spec, leadership.term).await?;
+        while_busy(&self.inner, self.register(spec, leadership.term)).await?;
 
         let (heartbeat_tx, heartbeat_rx) =
             watch::channel(LastHeartbeat { at: Instant::now(), stats: None });
@@ -184,7 +202,7 @@ impl v1::agents_server::Agents for AgentService {
         // A separate task: this future is dropped if the agent disconnects, and cleanup must still
         // run.
         tokio::spawn(reader.run(attach, attached, inbound));
-        answer.await.map_err(|_| stopping())??;
+        while_busy(&self.inner, answer).await.map_err(|_| stopping())??;
         Ok(Response::new(Box::pin(stream::outbound_stream(queue, ended))))
     }
 

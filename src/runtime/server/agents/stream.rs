@@ -261,6 +261,10 @@ impl AgentReader {
                         return status;
                     }
                 }
+                // Its heartbeats wait behind the reports that this server can't take yet.
+                () = tokio::time::sleep(self.inner.config.heartbeat.as_duration()), if self.backlog.is_full() => {
+                    self.last_heartbeat.send_modify(|last| last.at = Instant::now());
+                }
                 message = inbound.message(), if !self.leaving && !self.backlog.is_full() => {
                     let message = match message {
                         Ok(Some(v1::FromAgent { message: Some(message) })) => message,

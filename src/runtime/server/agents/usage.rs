@@ -18,7 +18,7 @@ use crate::rpc::v1::agents_client::AgentsClient;
 /// Timeout for the leader's answer, which a list of nodes should not wait for long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node is suspect after this number of missed heartbeats.
-const MISSED_HEARTBEATS: u64 = 3;
+pub(crate) const MISSED_HEARTBEATS: u64 = 3;
 
 /// The leader's data about agents, which is not in the state.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -44,6 +44,11 @@ impl AgentUsage {
     /// Whether a node has missed so many heartbeats that it may be lost soon.
     pub fn is_suspect(&self, info: &NodeInfo) -> bool {
         info.heartbeat_age.0 > self.heartbeat.0.saturating_mul(MISSED_HEARTBEATS)
+    }
+
+    /// Whether a node is suspect, or has not connected to this leader.
+    pub fn is_silent(&self, node: &NodeName) -> bool {
+        self.nodes.get(node).is_none_or(|info| self.is_suspect(info))
     }
 }
 

@@ -47,6 +47,7 @@ enum RuleSource {
 #[derive(Debug, Clone, Copy)]
 enum RemoteCheck {
     Servers,
+    OtherClusters,
     Disks,
     Certificates,
     Proxies,
@@ -77,6 +78,18 @@ pub const RULES: &[BuiltinRule] = {
     &[
         page("NodeLost", 0, State(cluster::lost_nodes), "a node is lost"),
         page("ServerDown", 20, Remote(RemoteCheck::Servers), "a server does not answer the leader"),
+        page(
+            "OtherClusterFound",
+            0,
+            Remote(RemoteCheck::OtherClusters),
+            "an address of --join belongs to another cluster",
+        ),
+        page(
+            "ManyNodesLost",
+            0,
+            State(cluster::many_lost_nodes),
+            "over half of five or more nodes were lost at once",
+        ),
         page(
             "CrashLoop",
             0,

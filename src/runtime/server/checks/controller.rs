@@ -19,7 +19,7 @@ use crate::model::measured::Measured;
 use crate::model::name::JobId;
 use crate::planner::analysis::{CheckInputs, decide, due_query};
 use crate::state::{Command, Event, Request, State};
-use crate::{MetricsStore, ProxyReports};
+use crate::{MetricsStore, ProxyReports, ServerHandle};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +32,7 @@ type QueryTask = AbortOnDropHandle<Measured<Vec<f64>>>;
 #[derive(Debug)]
 pub struct CheckController {
     pub consensus: Consensus,
+    pub agents: ServerHandle,
     pub history: MetricsStore,
     pub proxies: ProxyReports,
 }
@@ -77,7 +78,7 @@ impl Controller for CheckController {
                 }
                 jobs.retain(|id| in_steps(&state, id).is_some());
                 let (now, mut earlier) = (consensus.state_time(), std::mem::take(&mut queries));
-                let mut proposals = Vec::new();
+                let (mut proposals, mut usage) = (Vec::new(), None);
                 for id in &jobs {
                     let Some(deployment) = in_steps(&state, id) else { continue };
                     let Some(steps) = deployment.judged_steps() else { continue };
@@ -87,7 +88,15 @@ impl Controller for CheckController {
                     let Some(job) = state.job(id) else { continue };
                     let expected = self.proxies.expected(&state, job.spec());
                     let versions = self.proxies.checks.sums(id, steps.round, expected);
-                    let mut inputs = CheckInputs { versions, query: None };
+                    if usage.is_none() {
+                        usage = self.agents.usage(None).await;
+                    }
+                    let mut canaries = state
+                        .live_of(id)
+                        .filter(|one| one.is_active() && job.runs_current(one.version));
+                    let has_suspect_canary = canaries
+                        .any(|one| usage.as_ref().is_none_or(|all| all.is_silent(&one.node)));
+                    let mut inputs = CheckInputs { versions, query: None, has_suspect_canary };
                     if let Some(text) =
                         deployment.running_steps().and_then(|own| due_query(own, now))
                     {

@@ -1,6 +1,7 @@
 //! The leader's planning loop: collects changes, runs the planners on them, proposes the returned
 //! commands, and waits until they are applied before it plans again.
 
+use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::offers::OfferExchange;
 use crate::agents::hub::{AgentPeers, HubEvent, ImageFetchResult};
+use crate::agents::usage::MISSED_HEARTBEATS;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
 use crate::env::Offload;
@@ -26,8 +28,8 @@ use crate::state::{Command, Reply, Request, State};
 /// Delays after a failed pass, doubling from the first to the last.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_LAST: Duration = Duration::from_secs(2);
-/// So many further agents extend a new leader's grace period.
-const MANY_AGENTS: usize = 50;
+/// How long the set of suspect nodes is used.
+const SUSPECT_INTERVAL: Duration = Duration::from_millis(200);
 /// Internal.
 const GRACE_MAX: Duration = Duration::from_secs(120);
 /// Minimum interval of checks for lost nodes.
@@ -43,6 +45,8 @@ pub(crate) struct PlanningLoop {
     pub(crate) config: Config,
     pub(crate) metrics: Metrics,
     pub(crate) peers: watch::Receiver<AgentPeers>,
+    /// When this server last failed to connect an agent in time.
+    pub(crate) busy_at: watch::Receiver<Option<Instant>>,
     pub(crate) hub: mpsc::Sender<HubEvent>,
     pub(crate) fetched: mpsc::Receiver<ImageFetchResult>,
     pub(crate) offers: OfferExchange,
@@ -87,7 +91,8 @@ impl PlanningLoop {
     /// Plans until the state can no longer be followed, or the future is dropped.
     async fn lead(&mut self, term: u64, suspend_detector: &SuspendDetector) {
         let grace = self.config.node_timeout.as_duration();
-        let mut liveness = Liveness { since: Instant::now(), grace, connected: 0 };
+        let mut liveness = Liveness { since: Instant::now(), grace, connected: 0, busy_at: None };
+        let (mut suspect, mut suspect_until) = (BTreeSet::new(), Instant::now());
         let (mut views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
         let mut planner = Planner::default();
         let mut sweep_at = Instant::now();
@@ -111,6 +116,7 @@ impl PlanningLoop {
             }
             liveness.since = liveness.since.max(suspend_detector.resumed_at());
             liveness.observe_agents(self.peers.borrow().len(), Instant::now());
+            liveness.busy_at = *self.busy_at.borrow();
             let now = Instant::now();
             let wait_until = if now < not_before {
                 not_before
@@ -137,8 +143,13 @@ impl PlanningLoop {
                 let time = self.consensus.state_time();
                 if planner.is_due(time) {
                     let overdue = silent.then_some(&liveness);
+                    if silent || now >= suspect_until {
+                        (suspect, suspect_until) =
+                            (self.suspect_nodes(&view.state, now), now + SUSPECT_INTERVAL);
+                    }
+                    let inputs = self.inputs(overdue, suspect.clone(), &view.state, now);
                     let outcome =
-                        self.pass(term, &view, &mut planner, overdue, &mut successors).await;
+                        self.pass(term, &view, &mut planner, inputs, &mut successors).await;
                     floor = outcome.min_index;
                     if outcome.is_complete {
                         // The retry of a failed pass may follow a pass for something else.
@@ -175,21 +186,17 @@ impl PlanningLoop {
         }
     }
 
-    /// Plans and proposes. `liveness` is given if a node is overdue.
+    /// Plans and proposes.
     async fn pass(
         &self,
         term: u64,
         view: &View,
         planner: &mut Planner,
-        liveness: Option<&Liveness>,
+        inputs: PlanInputs,
         successors: &mut Replacements,
     ) -> PassOutcome {
         let now = Instant::now();
-        let successors_known = Some(successors.clone());
-        let inputs = PlanInputs {
-            replacements: successors_known,
-            ..self.inputs(liveness, &view.state, now)
-        };
+        let inputs = PlanInputs { replacements: Some(successors.clone()), ..inputs };
         if self.consensus.views().borrow().state.time_set() != view.state.time_set() {
             // The view has the times of before, and all its deadlines might seem to have passed.
             return PassOutcome { min_index: view.applied_index + 1, is_complete: true };
@@ -228,8 +235,25 @@ impl PlanningLoop {
             .unwrap_or_default()
     }
 
-    /// The planners only get overdue nodes; for the others this loop has a timer.
-    fn inputs(&self, liveness: Option<&Liveness>, state: &State, now: Instant) -> PlanInputs {
+    fn suspect_nodes(&self, state: &State, now: Instant) -> BTreeSet<NodeName> {
+        let (peers, limit) =
+            (self.peers.borrow(), self.config.heartbeat.as_duration() * MISSED_HEARTBEATS as u32);
+        let is_suspect = |name: &&NodeName| {
+            peers.get(*name).is_none_or(|peer| peer.last_heartbeat.borrow().at + limit < now)
+        };
+        let ready = state.nodes().filter(|node| node.state == NodeState::Ready);
+        ready.map(|node| &node.name).filter(is_suspect).cloned().collect()
+    }
+
+    /// The planners only get overdue nodes; for the others this loop has a timer. `liveness` is
+    /// given if a node is overdue.
+    fn inputs(
+        &self,
+        liveness: Option<&Liveness>,
+        suspect: BTreeSet<NodeName>,
+        state: &State,
+        now: Instant,
+    ) -> PlanInputs {
         let (peers, time) = (self.peers.borrow(), self.consensus.state_time());
         let node_timeout = self.config.node_timeout;
         let last_heartbeats = liveness
@@ -238,7 +262,13 @@ impl PlanningLoop {
             .filter(|(_, silent)| *silent >= node_timeout.as_duration())
             .map(|(node, silent)| (node.clone(), time - millis(silent)))
             .collect();
-        PlanInputs { now: time, last_heartbeat: last_heartbeats, node_timeout, replacements: None }
+        PlanInputs {
+            now: time,
+            last_heartbeat: last_heartbeats,
+            node_timeout,
+            suspect,
+            replacements: None,
+        }
     }
 
     /// Proposes the commands in order; refused ones are planned again.
@@ -311,14 +341,16 @@ struct Liveness {
     grace: Duration,
     /// The number of agents when the grace period was last extended.
     connected: usize,
+    /// Agents without a stream may have tried in vain to get one until then.
+    busy_at: Option<Instant>,
 }
 
 impl Liveness {
-    /// Extends the grace period while many agents are still arriving: the missing ones then wait for
+    /// Extends the grace period while agents are still arriving: the missing ones may wait for
     /// this server, and replacing their replicas would only slow it further.
     fn observe_agents(&mut self, connected: usize, now: Instant) {
         let leading = now.saturating_duration_since(self.since);
-        if connected >= self.connected + MANY_AGENTS && leading <= GRACE_MAX {
+        if connected > self.connected && leading <= GRACE_MAX {
             (self.connected, self.grace) = (connected, self.grace.max(leading));
         }
     }
@@ -335,7 +367,8 @@ impl Liveness {
         let leading = now.saturating_duration_since(self.since);
         let ready = state.nodes().filter(|node| node.state == NodeState::Ready);
         ready.map(move |node| {
-            let silent = match peers.get(&node.name) {
+            let peer = peers.get(&node.name);
+            let silent = match peer {
                 Some(peer) => {
                     now.saturating_duration_since(peer.last_heartbeat.borrow().at).min(leading)
                 }
@@ -345,7 +378,10 @@ impl Liveness {
                     ready_for.min(leading.saturating_sub(self.grace))
                 }
             };
-            (&node.name, silent)
+            let busy_at = self.busy_at.filter(|_| !peer.is_some_and(|peer| peer.connected));
+            let excused =
+                busy_at.map_or(silent, |at| silent.min(now.saturating_duration_since(at)));
+            (&node.name, excused.max(silent.saturating_sub(GRACE_MAX)))
         })
     }
 }
@@ -392,7 +428,12 @@ mod tests {
 
     fn silence(leading: u64, state: &State, peers: &[(&str, u64)]) -> Vec<(String, u64)> {
         let now = Instant::now() + seconds(100_000);
-        let liveness = Liveness { since: now - seconds(leading), grace: seconds(10), connected: 0 };
+        let liveness = Liveness {
+            since: now - seconds(leading),
+            grace: seconds(10),
+            connected: 0,
+            busy_at: None,
+        };
         liveness
             .heartbeat_ages(state, &peers_with_ages(now, peers), now, TIME)
             .map(|(node, silent)| (node.to_string(), silent.as_secs()))
@@ -416,14 +457,26 @@ mod tests {
     }
 
     #[test]
-    fn the_grace_period_lasts_while_many_agents_arrive() {
+    fn the_grace_period_lasts_while_agents_arrive() {
         let since = Instant::now();
-        let mut liveness = Liveness { since, grace: seconds(10), connected: 0 };
+        let mut liveness = Liveness { since, grace: seconds(10), connected: 0, busy_at: None };
         let graces = [(3, 1000), (20, 2000), (30, 2010), (500, 5000)].map(|(at, connected)| {
             liveness.observe_agents(connected, since + seconds(at));
             liveness.grace.as_secs()
         });
-        assert_eq!(graces, [10, 20, 20, 20]);
+        assert_eq!(graces, [10, 20, 30, 30]);
+    }
+
+    #[test]
+    fn a_busy_leader_excuses_agents_without_a_stream_for_a_while() {
+        let (state, now) =
+            (nodes(&[("n1", 900), ("n2", 900), ("n3", 900)]), Instant::now() + seconds(1000));
+        let mut peers = peers_with_ages(now, &[("n1", 50), ("n2", 50)]);
+        peers.get_mut(&"n2".parse::<NodeName>().unwrap()).unwrap().connected = false;
+        let (since, busy_at) = (now - seconds(140), Some(now - seconds(2)));
+        let liveness = Liveness { since, grace: seconds(10), connected: 0, busy_at };
+        let ages = liveness.heartbeat_ages(&state, &peers, now, TIME);
+        assert_eq!(ages.map(|(_, age)| age.as_secs()).collect::<Vec<_>>(), [50, 2, 10]);
     }
 
     #[test]

@@ -45,8 +45,7 @@ impl Rebalancer {
         let (state, usage) =
             (self.inner.consensus.views().borrow().state.clone(), self.inner.local_usage(None));
         let mut ready = state.nodes().filter(|node| node.state == NodeState::Ready);
-        let suspect = ready
-            .find(|node| usage.nodes.get(&node.name).is_none_or(|info| usage.is_suspect(info)));
+        let suspect = ready.find(|node| usage.is_silent(&node.name));
         let suspect = suspect.map(|node| format!("node {} is suspect", node.name));
         suspect.or_else(|| Some(state.proxies().lost().next()?.gap()))
     }

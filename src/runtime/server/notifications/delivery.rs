@@ -113,9 +113,9 @@ impl NotificationCalls {
             return Ok((!refused.is_empty()).then(|| shortened(refused.join("; "))));
         }
         // An incident stays open while one of its alerts is only suppressed.
-        let has_incidents = receiver.kind == ReceiverKind::PagerDuty || !to.resolve_url.is_empty();
-        let is_firing = notification.is_firing || (has_incidents && notification.has_suppressed);
-        let notification = &Notification { is_firing, ..notification.clone() };
+        if has_incidents(receiver, &to) && !notification.is_firing && notification.has_suppressed {
+            return Ok(None);
+        }
         let data = payload::template_data(origin, receiver, notification);
         let (url, body) = expand(&to, &data).map_err(shortened)?;
         let now = self.vault.consensus().env().clock.now();
@@ -143,6 +143,11 @@ impl NotificationCalls {
     async fn paused_for(&self, receiver: &Receiver) -> Option<Duration> {
         self.sender.paused_for(&pause_key(&open_destination(&self.vault, receiver).await.ok()?))
     }
+}
+
+/// Whether a notification opens something that stays open until its group resolves.
+pub fn has_incidents(receiver: &Receiver, to: &ReceiverDestination) -> bool {
+    receiver.kind == ReceiverKind::PagerDuty || !to.resolve_url.is_empty()
 }
 
 /// Receivers share a pause only with the same credentials, so that none can delay another project's.

@@ -6,6 +6,7 @@ mod destination;
 mod no_leader;
 mod payload;
 
+pub use self::delivery::has_incidents;
 pub use self::delivery::{Notifier, send_test};
 pub use self::destination::{
     check_destination, check_url, destination_kind, needs_format_4, open_destination,

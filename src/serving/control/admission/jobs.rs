@@ -9,7 +9,7 @@ use crate::control::admission::permissions::{allow_existing, check_jobs};
 use crate::control::{Caller, Context, Problem};
 use crate::limits::SCAN_MS_MAX;
 use crate::model::access::Kind::Project;
-use crate::model::access::{Permission, Verb};
+use crate::model::access::{Kind, Permission, Verb};
 use crate::model::htpasswd::PasswordFile;
 use crate::model::image::ImageUpdate;
 use crate::model::job::JobSpec;
@@ -64,9 +64,10 @@ pub async fn admit(
     context: &Context,
     caller: &Caller,
     state: &State,
-    jobs: Vec<JobSpec>,
+    mut jobs: Vec<JobSpec>,
     missing: MissingSecret,
 ) -> Result<Vec<AdmittedJob>, Problem> {
+    fill_hidden(caller, state, &mut jobs)?;
     check_jobs(caller, state, Verb::Write, &jobs)?;
     if missing == MissingSecret::Refuse {
         jobs.iter().try_for_each(|job| state.secrets().check(job))?;
@@ -79,6 +80,20 @@ pub async fn admit(
         admitted.push(AdmittedJob(Arc::new(to_stored(context, state, job).await?)));
     }
     Ok(admitted)
+}
+
+/// Replaces the placeholders of `orch inspect` by the stored values.
+pub fn fill_hidden(caller: &Caller, state: &State, jobs: &mut [JobSpec]) -> Result<(), Problem> {
+    for job in jobs {
+        let may_read = caller.may_on(
+            Permission::new(Verb::Read, Kind::Job),
+            Some(&job.project),
+            Some(job.name.as_str()),
+        );
+        let stored = state.job(&job.id()).filter(|_| may_read).map(|known| &**known.spec());
+        crate::jobfile::writer::fill_hidden(job, stored).map_err(Problem::invalid)?;
+    }
+    Ok(())
 }
 
 /// Like [`admit`], for one job.

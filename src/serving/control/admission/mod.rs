@@ -7,7 +7,7 @@ mod permissions;
 pub mod schema;
 
 pub use self::jobs::{
-    AdmittedJob, MissingSecret, admit, admit_one, check_exists, check_password_file,
+    AdmittedJob, MissingSecret, admit, admit_one, check_exists, check_password_file, fill_hidden,
     is_new_definition, require_admitted, scan,
 };
 pub use self::permissions::{

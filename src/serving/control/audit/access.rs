@@ -27,6 +27,7 @@ impl AuditDetails for RoleChange {
             }
             Self::PutIssuer(new) => issuer_details(new),
             Self::RemoveIssuer(name) => json!({ "issuer": name }),
+            Self::ExtendOlderThan(time) => json!({ "older_than": Time(*time) }),
         }
     }
 }

@@ -1,12 +1,16 @@
 //! Rules on nodes, servers, projects, certificates, migrations and snapshots.
 
+use std::collections::BTreeSet;
+
 use super::condition::{Condition, RuleInput};
 use super::jobs::project_block;
+use crate::consensus::MemberStatus;
 use crate::model::certificate::{Certificate, CertificateOrigin};
 use crate::model::name::ServerName;
 use crate::model::node::NodeState;
 use crate::model::project::ProjectState;
 use crate::model::time::{Millis, Timestamp};
+use crate::planner::MassLoss;
 use crate::series::names::INSTANCE;
 use crate::state::State;
 use crate::state::certificates::CoveredHosts;
@@ -59,6 +63,33 @@ pub(super) fn server_down(name: &ServerName) -> Condition {
         "Start or replace it before another server fails",
         "orch server ls",
     )
+}
+
+pub(super) fn other_clusters(input: &RuleInput, servers: &[MemberStatus]) -> Vec<Condition> {
+    let addresses: BTreeSet<_> = servers.iter().flat_map(|one| &one.foreign_addresses).collect();
+    if addresses.is_empty() && servers.iter().any(|one| !one.reachable) {
+        return input.firing.clone();
+    }
+    let found = addresses.into_iter().map(|address| {
+        Condition::of("address", address).describe(
+            &format!("{address} of --join belongs to another cluster"),
+            "Find out which cluster has your data; stop the other, or take the address out of --join",
+            "orch help declared",
+        )
+    });
+    found.collect()
+}
+
+pub(super) fn many_lost_nodes(input: &RuleInput) -> Vec<Condition> {
+    let loss = MassLoss::of(&input.state, 0).filter(MassLoss::is_ongoing);
+    Vec::from_iter(loss.map(|_| {
+        Condition::default().describe(
+            "over half of the nodes were lost at once; their replicas are replaced slowly",
+            "Check the network of the servers. Remove nodes that are gone for good, so that their \
+             replicas are replaced at once",
+            "orch node ls",
+        )
+    }))
 }
 
 pub(super) fn failing_sources(input: &RuleInput) -> Vec<Condition> {
