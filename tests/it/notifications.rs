@@ -280,6 +280,10 @@ fn people_are_paged_with_current_values_and_one_bad_recipient_stops_no_other() {
     let summary = |at: usize| nth("/again", at)["commonAnnotations"]["summary"].clone();
     assert_ne!(summary(0), summary(3));
 
+    put(&format!(
+        "pager --pagerduty @{key} --pagerduty-url http://{hook}/pager --group-by severity"
+    ))
+    .says(&["would never be resolved"]);
     orch(&cluster, "alert rm rules").ok();
     let resolve = nth("/pager", 1);
     assert_eq!(

@@ -303,11 +303,15 @@ impl Fleet {
     }
 
     fn inject_fault(&mut self, cluster: &mut Cluster) {
-        let victim = below(HOSTS) as usize;
+        // Or few seeds would lose the disk with the database.
+        let with_data = self.nodes.iter().position(|node| node.machine.has_volumes());
+        let with_data = with_data.filter(|_| below(4) == 0);
+        let victim = with_data.unwrap_or_else(|| below(HOSTS) as usize);
         let host = self.nodes[victim].host;
         let now = cluster.kernel.now;
         let is_up = cluster.kernel.is_up(host) && !cluster.kernel.is_paused(host);
-        match below(if cluster.access.is_some() { 11 } else { 10 }) {
+        match with_data.map_or_else(|| below(if cluster.access.is_some() { 11 } else { 10 }), |_| 4)
+        {
             10 => {
                 self.record(cluster, "node revoked", victim);
                 self.revoke(cluster, victim);
@@ -318,7 +322,7 @@ impl Fleet {
                 self.recoveries.push((now + between(0, 9000), NodeRecovery::Start(victim)));
             }
             4 if is_up => {
-                let disk = below(2) == 0;
+                let disk = with_data.is_some() || below(2) == 0;
                 self.record(cluster, if disk { "machine lost" } else { "machine off" }, victim);
                 cluster.kernel.end(host, true);
                 self.nodes[victim].machine.lose_power(disk);

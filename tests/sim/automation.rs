@@ -31,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 const SECOND: Duration = Duration::from_secs(1);
 /// The argument of a version that fails every request.
 const BROKEN: &str = "broken";
+const FULL_LOAD: f64 = 8.0;
 const BUSY_PROXY: [u8; 4] = [10, 0, 24, 1];
 
 thread_local! {
@@ -63,6 +64,8 @@ pub fn check(index: u64, before: &State, now: &State) {
         "entry {index} stops the last ready replica of {id} under load: {:?}",
         job.scaling
     );
+    let has_shrunk = before.job(&id).is_some_and(|old| old.replicas() > job.replicas());
+    assert!(!has_shrunk || LOAD.get() < FULL_LOAD, "entry {index} shrinks {id} under full load");
     let Some(latest) = now.latest_deployment(job) else { return };
     let is_bad = is_broken(job, latest.version);
     assert!(
@@ -195,7 +198,7 @@ pub fn run(cluster: &mut Cluster) -> bool {
         return false;
     }
     let (id, servers) = (id(), cluster.servers.len());
-    LOAD.set(8.0);
+    LOAD.set(FULL_LOAD);
     let hosts = [("busy", BUSY_PROXY), ("idle", [10, 0, 24, 2])].map(|(name, ip)| {
         let host = cluster.kernel.host(name, ip);
         cluster
@@ -232,6 +235,10 @@ pub fn run(cluster: &mut Cluster) -> bool {
     wait_for(cluster, "the revert", |state| {
         state.job(&id).is_some_and(|job| job.current().version > 2) && is_settled(4)(state)
     });
+
+    partition(cluster, &[BUSY_PROXY]);
+    pass(cluster, 30 * SECOND);
+    cluster.kernel.network.restore_all();
 
     let pool = json!({ "class": CLASS, "min": HOSTS, "max": HOSTS, "webhook": PROVIDER, "boot_timeout": "5s" });
     ask(cluster, UserRequest::new("PUT", "/v1/pools/workers".to_owned(), pool));

@@ -60,6 +60,7 @@ pub enum Setup {
 /// One server, running or not.
 pub struct ServerHost {
     pub host: HostId,
+    pub name: String,
     pub disk: Disk,
     /// Its current process.
     incarnation: Arc<Incarnation>,
@@ -100,6 +101,8 @@ pub struct Cluster {
     setup: Setup,
     /// The secrets of all servers of a declared cluster.
     pub declared: Option<Security>,
+    /// Their `--expect`, if that is not the number of hosts; they then find each other by a name.
+    pub expect: Option<usize>,
     /// Whether any server has lost its disk.
     pub has_lost_disk: bool,
     /// Where servers keep their certificates, keyrings and the files of steps.
@@ -228,6 +231,7 @@ impl Cluster {
                 kernel.use_storm_slices(host);
                 host
             },
+            name: format!("s{}", number + 1),
             disk: Disk::default(),
             incarnation: Arc::default(),
             absent: false,
@@ -250,6 +254,7 @@ impl Cluster {
             access: None,
             setup,
             declared: (setup == Setup::Declared).then(|| super::declared::security(dir.path())),
+            expect: None,
             has_lost_disk: false,
             dir,
         }
@@ -306,10 +311,13 @@ impl Cluster {
         let dir = self.data_dir(number);
         std::fs::create_dir_all(&dir).unwrap();
         let mut part = part(number, dir.clone(), join.collect());
+        part.consensus.name = self.servers[number].name.parse().unwrap();
         if let Some(secrets) = &self.declared {
-            let servers: Vec<String> =
-                (0..count).map(|server| server_addr(server, RPC).to_string()).collect();
-            part.consensus.expect = Some(count);
+            let servers: Vec<String> = match self.expect {
+                Some(_) => vec![super::network::SERVERS_NAME.to_owned()],
+                None => (0..count).map(|server| server_addr(server, RPC).to_string()).collect(),
+            };
+            part.consensus.expect = self.expect.or(Some(count));
             part.consensus.join.clone_from(&servers);
             part.security = Some(Security { servers, ..secrets.clone() });
         } else if self.setup == Setup::Tokens {

@@ -18,7 +18,7 @@ use super::random::{below, between};
 use super::run::RECOVERY_TIMEOUT;
 use super::trace::Trace;
 
-const ADMIN_TOKEN: &str = "the-token-of-the-administrator";
+pub const ADMIN_TOKEN: &str = "the-token-of-the-administrator";
 /// Clusters that a seed only founds: that takes little time, and has many possible orders.
 const EXTRA_FOUNDINGS: usize = 3;
 /// The longest time with faults before all servers serve.
@@ -27,7 +27,8 @@ const STORM: Duration = Duration::from_secs(15);
 const OBSERVATION: Duration = Duration::from_secs(4);
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 7] = [
+pub const EXPECTED: [&str; 8] = [
+    "clusters on new hosts",
     "declared clusters",
     "founding: crash",
     "founding: cut",
@@ -56,7 +57,8 @@ pub fn security(dir: &Path) -> Security {
 
 /// Founds several clusters in turn, and returns the last one.
 pub fn found(servers: usize, trace: &Trace) -> (Cluster, Counts) {
-    let mut counts = Counts::new();
+    super::hosts::run(trace);
+    let mut counts = Counts::from([("clusters on new hosts", 1)]);
     for _ in 0..EXTRA_FOUNDINGS {
         let mut cluster = found_one(if below(3) == 0 { 5 } else { 3 }, trace, &mut counts);
         (0..cluster.servers.len()).for_each(|number| cluster.crash(number, false));

@@ -63,6 +63,20 @@ impl Disk {
         self.lock().identity.map_or(0, |identity| identity.server_id)
     }
 
+    /// Another disk with the same contents.
+    pub fn copy(&self) -> Self {
+        let disk = self.lock();
+        Self(Arc::new(Mutex::new(DiskState {
+            identity: disk.identity,
+            vote: disk.vote,
+            committed: disk.committed,
+            last_purged: disk.last_purged,
+            entries: disk.entries.clone(),
+            files: disk.files.clone(),
+            ..DiskState::default()
+        })))
+    }
+
     /// The index of the last entry in its log.
     pub fn last_index(&self) -> Option<u64> {
         self.lock().entries.last().map(|entry| entry.log_id.index)

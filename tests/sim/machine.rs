@@ -118,6 +118,10 @@ impl SimMachine {
         }
     }
 
+    pub fn has_volumes(&self) -> bool {
+        !self.lock().volumes.is_empty()
+    }
+
     /// A power failure: all tasks end; if the disk is lost too, no record of them is left.
     pub fn lose_power(&self, disk: bool) {
         let mut tasks = self.lock();

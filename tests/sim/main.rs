@@ -19,6 +19,7 @@ mod declared;
 mod disk;
 mod ensemble;
 mod framework;
+mod hosts;
 mod http;
 mod invariants;
 mod kernel;

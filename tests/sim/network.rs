@@ -19,6 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::random::below;
 
+/// The only name in DNS.
+pub const SERVERS_NAME: &str = "servers:7401";
 /// Bytes in flight in one direction of a connection; further writes block.
 const WINDOW: usize = 256 << 10;
 const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
@@ -62,6 +64,8 @@ struct NetworkState {
     /// Hosts without power: they don't even refuse connections.
     powered_off: BTreeSet<IpAddr>,
     listeners: BTreeMap<SocketAddr, AcceptQueue>,
+    /// The addresses of [`SERVERS_NAME`].
+    listed: Vec<String>,
     pipes: BTreeMap<u64, Pipe>,
     /// When something arrives, and on which of them.
     arrivals: BinaryHeap<Reverse<(Duration, u64)>>,
@@ -283,6 +287,11 @@ impl SimNetwork {
         Arc::new(HostNet { network: self.clone(), host })
     }
 
+    /// Sets the addresses of [`SERVERS_NAME`].
+    pub fn list_servers(&self, addresses: Vec<String>) {
+        self.lock().listed = addresses;
+    }
+
     /// Cuts the link from one host to another.
     pub fn cut(&self, from: IpAddr, to: IpAddr) {
         self.lock().cuts.insert((from, to));
@@ -354,6 +363,12 @@ struct HostNet {
 }
 
 impl Net for HostNet {
+    fn addresses(&self, addr: String, _: Duration) -> BoxFuture<'static, Vec<String>> {
+        let found =
+            if addr == SERVERS_NAME { self.network.lock().listed.clone() } else { vec![addr] };
+        Box::pin(async move { found })
+    }
+
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'static, io::Result<Listener>> {
         let (network, addr) = (self.network.clone(), SocketAddr::new(self.host, addr.port()));
         Box::pin(async move {

@@ -209,9 +209,8 @@ impl TestApi {
     async fn plan(&self) {
         let inputs = PlanInputs {
             now: self.context.clock.now(),
-            last_heartbeat: Default::default(),
             node_timeout: Millis::from_secs(10),
-            replacements: None,
+            ..PlanInputs::default()
         };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         for command in plan(&self.state(), &inputs, &scope).commands {

@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
-use crate::support::{Cluster, LONG, SHORT, program, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, SHORT, program, wait_until};
 
-const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
+pub(super) const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const SECRET: &str = "the-secret-of-the-servers";
 
 /// Replaces all values of a flag, for the next start.
-fn set_flag(cluster: &mut Cluster, name: &str, flag: &str, value: &str) {
+pub(super) fn set_flag(cluster: &mut Cluster, name: &str, flag: &str, value: &str) {
     let arguments = cluster.arguments(name);
     while let Some(at) = arguments.iter().position(|argument| argument == flag) {
         arguments.drain(at..at + 2);
@@ -23,7 +23,7 @@ fn set_secret(cluster: &mut Cluster, name: &str, secret: &str) {
 }
 
 /// Adds servers without join tokens, and gives all servers the same settings for their next start.
-fn declare(cluster: &mut Cluster, added: &[&str]) {
+pub(super) fn declare(cluster: &mut Cluster, added: &[&str]) {
     cluster.set_secure(false);
     for name in added {
         cluster.add_server(name, &[]);
@@ -54,7 +54,7 @@ fn probe(cluster: &Cluster, name: &str, path: &str) -> Result<(u16, String), Str
 
 /// Waits until a server is alive but not ready, and gives this reason in its answer and its log.
 #[track_caller]
-fn waits_because(cluster: &Cluster, name: &str, reason: &str) {
+pub(super) fn waits_because(cluster: &Cluster, name: &str, reason: &str) {
     wait_until(&format!("{name} to report {reason:?}"), LONG, || {
         let (status, text) = probe(cluster, name, "/readyz")?;
         assert_eq!(status, 503, "{name}: {text}");
@@ -65,7 +65,7 @@ fn waits_because(cluster: &Cluster, name: &str, reason: &str) {
 
 /// Waits until all servers are ready voters of one cluster.
 #[track_caller]
-fn wait_for_one_cluster(cluster: &mut Cluster) {
+pub(super) fn wait_for_one_cluster(cluster: &mut Cluster) {
     let servers = cluster.servers();
     servers.iter().for_each(|name| cluster.wait_ready(name));
     cluster.wait_for_voters(servers.len());
@@ -184,7 +184,21 @@ fn servers_behind_one_name_wait_until_their_settings_agree() {
     }
     assert_eq!(foundings(&cluster), 0);
     set_flag(&mut cluster, "s3", "--advertise-rpc", &own);
+
+    // A fourth host is down, and may have data. No server listens on IPv6.
+    let silent = LoopbackAddress::next();
+    let listed = lines.concat() + "::1 servers.test\n";
+    let with_silent = format!("{listed}{silent} servers.test\n");
+    std::io::Write::write_all(&mut file, &with_silent.as_bytes()[lines.concat().len()..]).unwrap();
     cluster.spawn("s3");
+    waits_because(
+        &cluster,
+        "s1",
+        &format!("3 of 3 answer (s1, s2, s3); {silent}:7401 does not answer"),
+    );
+    waits_because(&cluster, "s1", "list only the other addresses in --join");
+    assert_eq!(foundings(&cluster), 0);
+    file.set_len(listed.len() as u64).unwrap();
     wait_for_one_cluster(&mut cluster);
     assert_eq!(foundings(&cluster), 1);
 }

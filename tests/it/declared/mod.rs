@@ -3,4 +3,5 @@
 
 mod drain;
 mod founding;
+mod hosts;
 mod secrets;

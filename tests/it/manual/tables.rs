@@ -176,8 +176,6 @@ fn metrics() -> String {
         &metrics.pool_wanted_nodes,
         &metrics.pool_failing,
         &metrics.proxy_up,
-        &metrics.receiver_failures,
-        &metrics.rules_failing,
         &metrics.zk_sessions,
         &metrics.zk_znodes,
         &metrics.zk_migration_lag,
@@ -186,7 +184,12 @@ fn metrics() -> String {
     ] {
         gauges.with_label_values(&["x"]).set(1);
     }
-    for gauges in [&metrics.zk_migration_phase, &metrics.zk_migration_sessions] {
+    for gauges in [
+        &metrics.zk_migration_phase,
+        &metrics.zk_migration_sessions,
+        &metrics.receiver_failures,
+        &metrics.rules_failing,
+    ] {
         gauges.with_label_values(&["x", "x"]).set(1);
     }
     metrics.controller_errors.with_label_values(&["x"]).inc();

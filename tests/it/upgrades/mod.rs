@@ -3,6 +3,7 @@
 //! clients go on (`rolling`), also by `orch server upgrade` (`program`).
 
 mod fixtures;
+mod kept;
 mod make;
 mod program;
 mod rows;

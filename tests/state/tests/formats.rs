@@ -141,6 +141,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         ProxyChange::Report(name(), Vec::new()).into(),
         ProxyChange::SetState(name(), crate::model::node::NodeState::Lost).into(),
         ProxyChange::Remove(name()).into(),
+        crate::state::roles::RoleChange::ExtendOlderThan(Timestamp(1)).into(),
         Command::SetNodeFault { node: name(), fault: Some("full".into()) },
         NotificationChange::RecordPartial(receiver, 1, Vec::new(), "550".into()).into(),
     ];
@@ -257,6 +258,7 @@ fn variants_in(command: &Command) -> Vec<String> {
     let mut all = vec![variant(command)];
     match command {
         Command::ChangeVolumes(change) => all.push(variant(&**change)),
+        Command::ChangeProxies(change) => all.push(variant(&**change)),
         Command::ChangeAccess(change) => all.push(variant(&**change)),
         Command::ChangeCertificates(change) => all.push(variant(&**change)),
         Command::ChangeRuns(change) => {

@@ -85,6 +85,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
             change(binding(role, subject, project)).into()
         }),
         Just(issuer("sso")),
+        Just(RoleChange::ExtendOlderThan(Timestamp(u64::MAX)).into()),
         Just(RoleChange::RemoveIssuer("sso".parse().unwrap()).into()),
         (name(), 10..13_u8).prop_map(|(user, number)| create(login(user, number))),
     ]
