@@ -292,15 +292,23 @@ impl Signer {
         self.files.write_api_address(address)
     }
 
-    /// Writes a new `admin.token`; returns its digest.
+    /// Makes the secret of a new `admin.token`; returns it with its digest.
+    ///
+    /// # Errors
+    /// The operating system has no random numbers.
+    pub fn new_admin() -> Result<(String, Digest), JoinError> {
+        let path = "admin.token".to_owned();
+        let secret = api_secret().map_err(|error| JoinError::Keyring { path, error })?;
+        let digest = digest(secret.as_bytes());
+        Ok((secret, digest))
+    }
+
+    /// Writes `admin.token`.
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn new_admin(&self) -> Result<Digest, JoinError> {
-        let path = "admin.token".to_owned();
-        let secret = api_secret().map_err(|error| JoinError::Keyring { path, error })?;
-        self.files.write_admin_secret(&secret)?;
-        Ok(digest(secret.as_bytes()))
+    pub fn write_admin(&self, secret: &str) -> Result<(), JoinError> {
+        self.files.write_admin_secret(secret)
     }
 }
 

@@ -283,8 +283,9 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
     cluster.submit(&literal);
     let changed = cluster.job_file(&literal.replace("T0KEN", "T0KEN2"));
     let shown = admin(&cluster, "inspect shop/literal").ok().says(&["(hidden)"]).stdout;
-    let again = admin(&cluster, &format!("run -d {}", cluster.job_file(&shown)));
-    refused(again, &["on_failure.webhook", "set the address again"]);
+    let submit = |text: &str| admin(&cluster, &format!("run -d {}", cluster.job_file(text)));
+    submit(&shown).ok().says(&["is unchanged"]);
+    refused(submit(&shown.replace("literal", "copy")), &["on_failure.webhook", "set it again"]);
     let lines = [
         &format!("plan {changed}"),
         &format!("run -d {changed}"),

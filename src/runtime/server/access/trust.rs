@@ -17,7 +17,7 @@ use crate::auth::join::JoinError;
 use crate::auth::members::MemberConnections;
 use crate::auth::signer::Signer;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::consensus::{Consensus, ProposeError, View};
+use crate::consensus::{Consensus, Consistency, ProposeError, View};
 use crate::env::retry::Backoff;
 use crate::limits::NAME_CHARS_MAX;
 use crate::model::access::{ApiToken, Authority, MemberId, MemberRole, Role};
@@ -28,6 +28,8 @@ use crate::state::{Command, Event, State};
 
 /// Delay after a failed change; doubles where the failure may last.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Delay after a read for which there was no leader.
+const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval at which the server's own certificate is compared with the clock.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The retry delay at which a warning is logged.
@@ -98,6 +100,21 @@ impl TrustManager {
         self.ensure_authority(&consensus).await?;
         self.ensure_admin_token(&consensus).await?;
         self.admit_own(&consensus).await;
+        // The token may have been revoked while this server was down.
+        let check_token = async {
+            while consensus.read(Consistency::Linearizable).await.is_err() {
+                tokio::time::sleep(READ_RETRY_DELAY).await;
+            }
+            self.ensure_admin_token(&consensus).await
+        };
+        tokio::try_join!(check_token, self.keep_certificates(&consensus, vault)).map(drop)
+    }
+
+    async fn keep_certificates(
+        &self,
+        consensus: &Consensus,
+        vault: &Vault,
+    ) -> Result<(), TrustError> {
         let mut event_views = consensus.event_views();
         let mut seen = 0;
         let mut tick = tokio::time::interval(renewal_interval().min(CHECK_INTERVAL));
@@ -132,7 +149,7 @@ impl TrustManager {
             self.connections.end(&self.credentials, |member| {
                 view.state.access().refuses(&member.member, member.issue)
             });
-            let trusted = trusted(&consensus, &view);
+            let trusted = trusted(consensus, &view);
             // An authority that this server can't open would keep it from starting.
             let needed = trusted.first().and_then(Authority::sealed_by);
             if let Err(error) = vault.keyring_with(needed.as_slice()).await {
@@ -227,8 +244,9 @@ impl TrustManager {
             if known.is_some_and(|token| token.name == name && !token.has_expired(now)) {
                 return Ok(());
             }
+            let (secret, digest) = Signer::new_admin()?;
             let token = ApiToken {
-                digest: self.signer.new_admin()?,
+                digest,
                 role: Some(Role::Admin),
                 created_at: now,
                 created_by: format!("server {}", consensus.me().name),
@@ -236,7 +254,8 @@ impl TrustManager {
             };
             let change = AccessChange::CreateToken { token, replace: true };
             match consensus.propose(command(change).into()).await {
-                Ok(_) => return Ok(()),
+                // Only now, so that nobody who waits for the file reads a token that is not valid.
+                Ok(_) => return Ok(self.signer.write_admin(&secret)?),
                 Err(error) => {
                     tracing::debug!(%error, "admin.token is not valid yet; retrying");
                     tokio::time::sleep(RETRY_DELAY).await;
