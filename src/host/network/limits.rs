@@ -30,10 +30,12 @@ pub const PROXY_CONNECTIONS_MAX: usize = 100_000;
 pub const PROXY_HEAD_BYTES_MAX: usize = 64 << 10;
 /// Clients whose `rate_limit` a proxy tracks, over all routes; beyond that, some start over.
 pub const PROXY_RATE_CLIENTS_MAX: usize = 200_000;
-/// Headers of a request to a proxy.
+/// Headers of a request to a proxy, and of a replica's response.
 pub const PROXY_HEADERS_MAX: usize = 100;
 /// Requests at a time on one HTTP/2 connection to a proxy.
 pub const PROXY_STREAMS_MAX: u32 = 250;
+/// Uploads on one HTTP/2 connection to a proxy that replicas don't read; then all its uploads wait.
+pub const PROXY_STALLED_UPLOADS_MAX: u32 = 16;
 
 // --- measurements ---
 

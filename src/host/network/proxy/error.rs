@@ -32,6 +32,8 @@ pub(super) enum ForwardError {
     NoReplica,
     #[error("did not answer: {0}")]
     Broken(String),
+    #[error("did not process the request: {0}")]
+    Unprocessed(String),
     #[error("did not answer within {0}")]
     Timeout(Millis),
     #[error("did not get the whole request: {0}")]
@@ -52,6 +54,10 @@ pub(super) enum ForwardError {
     AuthUnavailable(String),
 }
 
+/// Marks the response to a request that no replica has processed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SafeToRetry;
+
 impl ForwardError {
     fn status(&self) -> StatusCode {
         match self {
@@ -65,7 +71,7 @@ impl ForwardError {
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::UnknownCoding => StatusCode::NOT_IMPLEMENTED,
-            Self::Broken(_) => StatusCode::BAD_GATEWAY,
+            Self::Broken(_) | Self::Unprocessed(_) => StatusCode::BAD_GATEWAY,
             Self::Busy(_) | Self::NoReplica | Self::AuthUnavailable(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
@@ -101,6 +107,9 @@ impl ForwardError {
     ) -> Response<ResponseBody> {
         let text = self.record(shared, backend, client);
         let mut response = text_response(self.status(), format!("orch proxy: {text}\n"));
+        if matches!(self, Self::Unprocessed(_)) {
+            response.extensions_mut().insert(SafeToRetry);
+        }
         response.headers_mut().extend(match self {
             Self::Unauthorized { challenge } => Some((WWW_AUTHENTICATE, challenge)),
             Self::RateLimited { retry_seconds, .. } => Some((RETRY_AFTER, retry_seconds.into())),

@@ -40,6 +40,16 @@ enum FailureCause {
     Unreachable,
     /// The replica has closed a reused connection, which says nothing about its health.
     ClosedIdle,
+    /// The replica has stated over HTTP/2 that it did not process the request (RFC 9113, 8.7).
+    Unprocessed,
+}
+
+fn is_unprocessed(error: &hyper::Error) -> bool {
+    error.source().and_then(|source| source.downcast_ref::<h2::Error>()).is_some_and(|error| {
+        // Only the streams above the last processed one fail with the GOAWAY itself.
+        error.is_remote()
+            && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
+    })
 }
 
 /// Why one attempt has failed, with the request if it was not sent.
@@ -64,6 +74,7 @@ impl AttemptError {
             _ if error.source().is_some_and(|source| source.is::<RequestBodyError>()) => {
                 FailureCause::Client
             }
+            _ if is_unprocessed(&error) => FailureCause::Unprocessed,
             Some(std::io::ErrorKind::TimedOut) => FailureCause::Unreachable,
             _ => FailureCause::Replica,
         };
@@ -148,7 +159,8 @@ impl Forwarding<'_> {
                 break;
             };
             self.replica = Some(replica.index);
-            let again = repeatable.then(|| clone_without_body(&request));
+            let has_copy = repeatable || (!has_body && request.version() == Version::HTTP_2);
+            let copy = has_copy.then(|| clone_without_body(&request));
             if self.version == Version::HTTP_11 {
                 interim::relay(&mut request, client.last_request.clone());
             }
@@ -192,14 +204,19 @@ impl Forwarding<'_> {
                 }
                 Err(error) => error,
             };
+            let is_unprocessed = fault == FailureCause::Unprocessed;
+            let again = copy.filter(|_| repeatable || is_unprocessed);
             if fault == FailureCause::Client
+                || (is_unprocessed && !was_closed)
                 || (fault == FailureCause::ClosedIdle && unsent.is_some())
             {
                 checked.discard();
             }
             match fault {
                 FailureCause::Client => return Err(ForwardError::ClientAborted(why)),
-                FailureCause::ClosedIdle if !std::mem::replace(&mut was_closed, true) => {
+                FailureCause::ClosedIdle | FailureCause::Unprocessed
+                    if !std::mem::replace(&mut was_closed, true) =>
+                {
                     (next, same_replica) = (unsent.or(again), Some(replica));
                     reuse = reuse.max(ConnReuse::New);
                 }
@@ -216,7 +233,11 @@ impl Forwarding<'_> {
                     }
                 }
             }
-            error = ForwardError::Broken(why);
+            error = if is_unprocessed {
+                ForwardError::Unprocessed(why)
+            } else {
+                ForwardError::Broken(why)
+            };
         }
         Err(error)
     }

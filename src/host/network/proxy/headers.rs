@@ -190,8 +190,11 @@ pub(super) fn rewrite_request(
     } else {
         headers.entry(REAL_IP).or_insert_with(|| origin.address.clone());
     }
+    let stated_port = origin.trusted.then(|| original_port(headers, host)).flatten();
     headers.entry(FORWARDED_PROTO).or_insert_with(|| origin.proto.clone());
-    headers.entry(FORWARDED_PORT).or_insert_with(|| origin.port.clone());
+    headers
+        .entry(FORWARDED_PORT)
+        .or_insert_with(|| stated_port.unwrap_or_else(|| origin.port.clone()));
     headers.entry(FORWARDED_HOST).or_insert_with(|| host.clone());
     if request.version == Version::HTTP_2 && !grpc && has(headers, &COOKIE) {
         join_cookies(headers);
@@ -205,6 +208,22 @@ pub(super) fn rewrite_request(
         }
         request.version = Version::HTTP_11;
     }
+}
+
+/// The port that follows from the scheme and host that a proxy in front has stated.
+fn original_port(headers: &HeaderMap, host: &HeaderValue) -> Option<HeaderValue> {
+    // Each proxy of a chain may add a value.
+    fn first(value: &HeaderValue) -> Option<&str> {
+        Some(value.to_str().ok()?.split(',').next()?.trim())
+    }
+    let host = first(headers.get(FORWARDED_HOST).unwrap_or(host))?;
+    let in_host = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    let port = match headers.get(FORWARDED_PROTO).and_then(first) {
+        None => in_host.filter(|_| has(headers, &FORWARDED_HOST))?,
+        Some("https" | "HTTPS" | "wss") => in_host.unwrap_or(443),
+        Some(_) => in_host.unwrap_or(80),
+    };
+    Some(port.into())
 }
 
 /// HTTP/2 may send each cookie in a header of its own, HTTP/1.1 has one for all.
@@ -300,9 +319,27 @@ mod tests {
         assert_eq!(forwarded["x-forwarded-for"], "6.6.6.6, 1.2.3.4, 10.0.0.9");
         assert_eq!(
             (&forwarded["x-forwarded-proto"], &forwarded["x-forwarded-port"]),
-            (&"http".parse().unwrap(), &"443".parse().unwrap())
+            (&"http".parse().unwrap(), &"80".parse().unwrap())
         );
         assert_eq!(forwarded["x-forwarded-host"], "shop.example");
+    }
+
+    #[test]
+    fn the_port_agrees_with_the_stated_scheme_and_host() {
+        for (stated, port) in [
+            (&[][..], "443"),
+            (&[("proto", "http")], "80"),
+            (&[("proto", "https, http")], "443"),
+            (&[("proto", "http"), ("host", "[::1]")], "80"),
+            (&[("proto", "https"), ("host", "a.example:8443, b:1")], "8443"),
+            (&[("host", "a.example:8443")], "8443"),
+            (&[("proto", "https"), ("port", "9")], "9"),
+        ] {
+            let request = stated.iter().fold(Request::get("/"), |request, (name, value)| {
+                request.header(format!("x-forwarded-{name}"), *value)
+            });
+            assert_eq!(passed(request, true).headers["x-forwarded-port"], port, "{stated:?}");
+        }
     }
 
     #[test]

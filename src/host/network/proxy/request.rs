@@ -2,7 +2,6 @@
 //! `forward` sends it to a replica.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -13,7 +12,7 @@ use hyper::body::Incoming;
 use super::backend::Backend;
 use super::bodies::ResponseBody;
 use super::callers::CallerGuard;
-use super::error::{ForwardError, text_response};
+use super::error::{ForwardError, SafeToRetry, text_response};
 use super::forward::Forwarding;
 use super::headers::{self, ClientOrigin};
 use super::private_conns::PrivateConns;
@@ -47,7 +46,7 @@ pub(super) struct ClientConn {
 pub(super) async fn handle_request(
     client: Arc<ClientConn>,
     request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, Infallible> {
+) -> Result<Response<ResponseBody>, h2::Error> {
     let ((mut request, body), shared) = (request.into_parts(), &*client.shared);
     if let Some(text) = own_response(&client, request.uri.path()) {
         return Ok(text_response(StatusCode::OK, text));
@@ -72,6 +71,7 @@ pub(super) async fn handle_request(
         version: request.version,
         replica: None,
     };
+    let is_http2 = request.version == Version::HTTP_2;
     headers::rewrite_request(&mut request, &host, &client.origin, forwarded);
     let response = if let Some(rules) = &backend.rules {
         // Boxed, so that routes without rules don't carry its state.
@@ -87,6 +87,10 @@ pub(super) async fn handle_request(
     client.last_request.interim.close().await;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         client.last_request.clear();
+    }
+    if is_http2 && response.extensions().get::<SafeToRetry>().is_some() {
+        // The client's library sends it again: only that still has the body.
+        return Err(h2::Reason::REFUSED_STREAM.into());
     }
     Ok(response)
 }

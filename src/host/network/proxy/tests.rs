@@ -2,6 +2,7 @@
 //! script.
 
 mod connection_auth;
+mod http2;
 mod rules;
 mod transports;
 

@@ -24,12 +24,16 @@ use super::timeout_stream::TimeoutStream;
 use super::workers::AcceptedConn;
 use super::write_batch::BatchedStream;
 use super::{Shared, client_hello, tcp};
-use crate::limits::{PROXY_HEAD_BYTES_MAX, PROXY_HEADERS_MAX, PROXY_STREAMS_MAX};
+use crate::limits::{
+    PROXY_HEAD_BYTES_MAX, PROXY_HEADERS_MAX, PROXY_STALLED_UPLOADS_MAX, PROXY_STREAMS_MAX,
+};
 use crate::model::expose::Mode;
 use crate::net::Connection;
 
 /// Interval of checks whether an HTTP/2 client is still there.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
+/// The HTTP/2 window of an upload. An adaptive one would be as large as that of its connection.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
 /// Serves a connection until it ends.
 pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: AcceptedConn) {
@@ -168,7 +172,8 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
         .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
         .max_concurrent_streams(PROXY_STREAMS_MAX)
         .max_header_list_size(PROXY_HEAD_BYTES_MAX as u32)
-        .adaptive_window(true);
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * PROXY_STALLED_UPLOADS_MAX);
     let stream = TokioIo::new(TimeoutStream::new(stream, client.last_request.clone(), timeouts));
     let service = service_fn(|request: Request<Incoming>| {
         // Before hyper reads on.
