@@ -12,7 +12,9 @@ use rustix::net::netlink::GENERIC;
 
 use crate::host::{Peers, Tunnel};
 use crate::netlink::{AF_INET, Attributes, NLM_F_DUMP, Payload, attrs, request};
-use crate::types::{Config, PeerStatus, PrivateKey, PublicKey, TUNNEL, node_address};
+use crate::types::{
+    Config, KEEPALIVE_SECONDS, PeerStatus, PrivateKey, PublicKey, TUNNEL, node_address,
+};
 use crate::{links, ping};
 
 const GENL_ID_CTRL: u16 = 16;
@@ -29,6 +31,7 @@ const WGDEVICE_A_PEERS: u16 = 8;
 const WGPEER_A_PUBLIC_KEY: u16 = 1;
 const WGPEER_A_FLAGS: u16 = 3;
 const WGPEER_A_ENDPOINT: u16 = 4;
+const WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL: u16 = 5;
 const WGPEER_A_LAST_HANDSHAKE_TIME: u16 = 6;
 const WGPEER_A_RX_BYTES: u16 = 7;
 const WGPEER_A_TX_BYTES: u16 = 8;
@@ -168,5 +171,6 @@ fn encode_peer(key: &PublicKey, (endpoint, block): PeerConfig) -> Payload {
         .bytes(WGALLOWEDIP_A_FAMILY, &inet)
         .bytes(WGALLOWEDIP_A_IPADDR, &block.network().octets())
         .bytes(WGALLOWEDIP_A_CIDR_MASK, &[block.prefix_len()]);
-    peer.nest(WGPEER_A_ALLOWEDIPS, attrs().nest(0, allowed))
+    peer.bytes(WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL, &KEEPALIVE_SECONDS.to_ne_bytes())
+        .nest(WGPEER_A_ALLOWEDIPS, attrs().nest(0, allowed))
 }

@@ -14,7 +14,7 @@ use ipnet::Ipv4Net;
 
 use crate::host::{Peers, lock};
 use crate::routing::is_inside;
-use crate::types::{PeerStatus, PrivateKey, PublicKey};
+use crate::types::{KEEPALIVE_SECONDS, PeerStatus, PrivateKey, PublicKey};
 
 /// Holds any packet of the tunnel, encrypted or not.
 pub(crate) const PACKET_BUFFER: usize = 2048;
@@ -110,7 +110,7 @@ impl SessionTable {
                                 self.key.0.clone(),
                                 key.into(),
                                 None,
-                                None,
+                                Some(KEEPALIVE_SECONDS),
                                 index,
                                 limiter,
                             ),
@@ -226,6 +226,10 @@ impl SessionTable {
                 session.needs_initiation = false;
             } else {
                 session.endpoint = entry.configured_endpoint;
+                // The library gives up on a silent peer, which can't reach this node behind NAT.
+                let silence = Duration::from_secs(KEEPALIVE_SECONDS.into());
+                session.needs_initiation |=
+                    session.initiated_at.is_some_and(|at| at.elapsed() >= silence);
             }
             let is_due = session.needs_initiation
                 && session.initiated_at.is_none_or(|at| at.elapsed() >= RETRY_DELAY);

@@ -16,6 +16,8 @@ pub(crate) const TUNNEL: &str = "orchnet-wg";
 pub const MTU: u32 = 1420;
 /// The bit of a packet's mark that says that the filter has allowed it.
 pub(crate) const MARK: u32 = 0x1000;
+/// The longest silence of a tunnel, so that NAT routers and stateful firewalls keep its path.
+pub(crate) const KEEPALIVE_SECONDS: u16 = 25;
 
 /// A node's Curve25519 public key.
 pub type PublicKey = [u8; 32];
