@@ -46,6 +46,8 @@ pub struct NetworkCatalog {
     networks: BTreeMap<NetworkId, BTreeSet<JobId>>,
     peers: BTreeMap<AddressBlock, Arc<NetworkPeer>>,
     proxies: BTreeSet<AddressBlock>,
+    /// For each job with `auth.forward`, the jobs that proxies ask for it.
+    auth_jobs: BTreeMap<JobId, BTreeSet<JobId>>,
 }
 
 /// Whether a node needs the networks that have exposed members.
@@ -57,7 +59,7 @@ pub(super) fn hosts_proxy(state: &State, node: &NodeName) -> bool {
     })
 }
 
-fn job_members(state: &State, id: &JobId) -> BTreeMap<NetworkId, JobMembers> {
+fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<NetworkId, JobMembers> {
     let mut networks = BTreeMap::<NetworkId, JobMembers>::new();
     let Some(job) = state.job(id) else { return networks };
     for alloc in state.live_of(id) {
@@ -65,9 +67,10 @@ fn job_members(state: &State, id: &JobId) -> BTreeMap<NetworkId, JobMembers> {
         let Some(spec) = state.spec_of(alloc) else { continue };
         let Some(task) = spec.cluster_task() else { continue };
         let ready = state.serves(job, alloc);
-        let exposed = spec
-            .ports()
-            .any(|port| job.spec().expose.contains_key(&port.name) && spec.is_cluster_port(port));
+        let exposed = spec.ports().any(|port| {
+            (is_auth_job || job.spec().expose.contains_key(&port.name))
+                && spec.is_cluster_port(port)
+        });
         for (name, network) in task.cluster_networks() {
             let member = NetworkMember {
                 alloc: alloc.id,
@@ -134,8 +137,12 @@ impl NetworkCatalog {
 
     pub(super) fn advance(&mut self, state: &State) -> CatalogChanges {
         let mut changes = CatalogChanges::default();
-        for id in self.affected_jobs(state) {
-            let (old, new) = (self.jobs.remove(&id).unwrap_or_default(), job_members(state, &id));
+        let mut affected = self.affected_jobs(state);
+        self.update_auth_jobs(state, &mut affected);
+        for id in affected {
+            let is_auth_job = self.auth_jobs.values().any(|asked| asked.contains(&id));
+            let (old, new) =
+                (self.jobs.remove(&id).unwrap_or_default(), job_members(state, &id, is_auth_job));
             if old != new {
                 for network in old.keys().filter(|key| !new.contains_key(*key)) {
                     self.networks.entry(network.clone()).or_default().remove(&id);
@@ -151,7 +158,7 @@ impl NetworkCatalog {
             }
         }
         self.networks.retain(|_, jobs| !jobs.is_empty());
-        self.last_event = Some(state.last_event());
+        self.last_event = (!state.networks().hosts().is_empty()).then(|| state.last_event());
         self.update_peers(state, &mut changes);
         changes
     }
@@ -166,9 +173,28 @@ impl NetworkCatalog {
         if !is_complete {
             let leases = hosts.values().flat_map(|host| host.leases.values());
             jobs.extend(leases.filter_map(|id| Some(state.alloc(*id)?.job.clone())));
-            jobs.extend(self.jobs.keys().cloned());
+            jobs.extend(self.jobs.keys().chain(self.auth_jobs.keys()).cloned());
+            if !hosts.is_empty() {
+                let exposing = state.jobs().filter(|(_, job)| !job.spec().expose.is_empty());
+                jobs.extend(exposing.map(|(id, _)| id.clone()));
+            }
         }
         jobs
+    }
+
+    /// Also adds the jobs to `affected` that proxies begin or cease to ask.
+    fn update_auth_jobs(&mut self, state: &State, affected: &mut BTreeSet<JobId>) {
+        let mut changed = Vec::new();
+        for id in affected.iter() {
+            let routes = state.job(id).into_iter().flat_map(|job| job.spec().expose.values());
+            let new: BTreeSet<JobId> = routes.filter_map(|route| route.rules.auth_job()).collect();
+            let old = self.auth_jobs.remove(id).unwrap_or_default();
+            changed.extend(old.symmetric_difference(&new).cloned());
+            if !new.is_empty() {
+                self.auth_jobs.insert(id.clone(), new);
+            }
+        }
+        affected.extend(changed);
     }
 
     fn update_peers(&mut self, state: &State, changes: &mut CatalogChanges) {

@@ -267,6 +267,28 @@ fn only_members_admitted_jobs_and_proxies_know_a_network() {
 }
 
 #[test]
+fn proxies_reach_the_job_that_authenticates_for_a_route() {
+    let route = |rules: &str| {
+        let text = format!(
+            "{{ job: site, image: a, replicas: 1, ports: {{ http: 80 }}, expose: {{ http: {{ host: a.example, {rules} }} }} }}"
+        );
+        let spec = orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0);
+        Command::SubmitJob { spec: spec.into(), if_version: None }
+    };
+    let auth = "auth: { forward: 'http://sso.default.orch/verify' }";
+    let mut cluster = Cluster::new();
+    cluster.apply(route(auth));
+    cluster.settle();
+    cluster.run("sso", &format!("{SHOP}, ports: {{ http: 80 }}"), 1);
+    assert_eq!(cluster.peers(4), ["n1"]);
+    for (rules, peers) in [("compress: true", &[][..]), (auth, &["n1"])] {
+        cluster.apply(route(rules));
+        cluster.settle();
+        assert_eq!(cluster.peers(4), peers);
+    }
+}
+
+#[test]
 fn a_next_key_is_confirmed_once_all_peers_have_it_and_a_revoked_one_is_dropped() {
     let mut cluster = Cluster::new();
     cluster.run("web", SHOP, 1);
