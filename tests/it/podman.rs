@@ -89,6 +89,7 @@ fn podman_does_what_the_docker_engine_does() {
     let restore = "/v1/volumes/data/archive?node=n1&dry_run=true";
     let refused = cluster.http("s1").json("PUT", restore, &().into());
     assert!(refused.text().contains("runs Podman"), "{}", refused.text());
+    cluster.orch(&["network", "status"]).says(&["its engine is Podman"]);
     // One that ends is started again, in the container that it had.
     let id = rows[0]["container_id"].as_str().unwrap().to_owned();
     podman.call(&["kill", &id]);

@@ -181,6 +181,8 @@ pub struct ContainerResolver {
     pub address: IpAddr,
     /// The domains in which it searches names.
     pub search: Vec<String>,
+    /// Its options; none: those of the host.
+    pub options: Vec<String>,
 }
 
 impl LaunchSpec {

@@ -16,7 +16,7 @@ use crate::model::agent::{Config, DOMAIN, DnsListen};
 use crate::model::cluster_network::AddressBlock;
 use crate::model::job::NetworkMode;
 use crate::model::node::NodeSpec;
-use crate::network::dns::{Dns, search_domains};
+use crate::network::dns::{Dns, resolver_options, search_domains};
 use crate::network::{ServiceSource, Services, follow};
 
 /// The cache of all services in the agent's data directory.
@@ -102,7 +102,16 @@ pub(super) fn resolver(dns: Option<&Dns>, order: &LaunchSpec) -> Option<Containe
         search.push(format!("{}.{DOMAIN}", order.job.project));
         search.extend(search_domains());
     }
-    Some(ContainerResolver { address, search })
+    let mut resolver = ContainerResolver { address, search, options: options.dns_opt.clone() };
+    // With the host's `ndots`, `db.PROJECT.orch` would hide `db` of a shared network.
+    if options.dns_opt.is_empty() && options.networks.values().any(|network| !network.cluster) {
+        let (ndots, others): (Vec<_>, _) =
+            resolver_options().into_iter().partition(|option| option.starts_with("ndots:"));
+        if !ndots.is_empty() {
+            resolver.options = [others, vec!["ndots:0".to_owned()]].concat();
+        }
+    }
+    Some(resolver)
 }
 
 /// Finds the address at which other hosts reach this one, if its operator has given a name.

@@ -106,6 +106,13 @@ impl ServiceCatalog {
         owners.iter().find(has_replicas).or_else(|| owners.first())
     }
 
+    /// Whether a name of Mesos-DNS is a group of Marathon's apps: `shop` for `web.shop`.
+    pub(crate) fn has_legacy_group(&self, group: &str) -> bool {
+        self.legacy
+            .keys()
+            .any(|name| name.strip_suffix(group).is_some_and(|app| app.ends_with('.')))
+    }
+
     /// Whether any data has been received from a server.
     pub(crate) fn is_populated(&self) -> bool {
         self.cluster_id != 0 || !self.services.is_empty()

@@ -44,6 +44,8 @@ pub(super) struct Client {
     version: Arc<OnceLock<String>>,
     /// Limits that the host's kernel can't enforce.
     unenforced: Vec<&'static str>,
+    /// What it writes its firewall rules with; none before Docker 29.
+    pub(super) firewall: Option<String>,
     /// The number of its CPUs.
     cpus: u64,
     pub(super) cgroups: Arc<EngineCgroups>,
@@ -94,6 +96,7 @@ impl Client {
             socket,
             version,
             unenforced: unheld,
+            firewall: None,
             cpus,
             cgroups,
             abandoned_checks: unended,
@@ -102,6 +105,7 @@ impl Client {
         let limits = [("MemoryLimit", "memory"), ("CpuCfsQuota", "cpu")];
         let missing = limits.iter().filter(|(key, _)| info.get(key) == Some(&Value::Bool(false)));
         client.unenforced = missing.map(|(_, limit)| *limit).collect();
+        client.firewall = info["FirewallBackend"]["Driver"].as_str().map(str::to_owned);
         client.cpus = info.get("NCPU").and_then(Value::as_u64).unwrap_or(u64::MAX);
         client.cgroups = Arc::new(EngineCgroups::of(&info));
         Ok(client)

@@ -115,6 +115,17 @@ impl Docker {
     }
 }
 
+/// Why an engine's containers can't be on cluster networks.
+pub(super) fn engine_problem(is_podman: bool, firewall: Option<&str>) -> Option<&'static str> {
+    if is_podman {
+        return Some("its engine is Podman; cluster networks need Docker");
+    }
+    // It drops the traffic of internal networks in a table of its own, which nothing can overrule.
+    firewall.is_some_and(|driver| driver.starts_with("nftables")).then_some(
+        "Docker's nftables backend drops this traffic; set firewall-backend to iptables in daemon.json",
+    )
+}
+
 /// The ID, which changes with each start, and the address.
 fn endpoint(found: &Value) -> Option<(String, Ipv4Addr)> {
     let (address, _) = found["IPv4Address"].as_str()?.split_once('/')?;
@@ -216,6 +227,16 @@ fn has_settings(found: &Value, options: &[(&str, &str)], subnet: Option<&IpamCon
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_dockers_nftables_backend_is_a_problem() {
+        let drivers =
+            [None, Some("iptables+firewalld"), Some("nftables"), Some("nftables+firewalld")];
+        assert_eq!(
+            drivers.map(|one| engine_problem(false, one).is_some()),
+            [false, false, true, true]
+        );
+    }
 
     #[test]
     fn the_networks_and_devices_of_the_data_path_are_reserved() {

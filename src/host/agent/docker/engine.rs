@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::anonymous::AnonymousVolumes;
 use super::client::Client;
-use super::cluster_network::CLUSTER;
+use super::cluster_network::{self, CLUSTER};
 use super::config_files::ConfigFiles;
 use super::credentials::NodeCredentials;
 use super::inspection::ContainerState;
@@ -126,7 +126,12 @@ impl Docker {
         }
         let connected = async {
             let engine = Client::connect(path).await?;
-            let version = engine.version().await?.version.unwrap_or_default();
+            let found = engine.version().await?;
+            let is_podman =
+                found.components.iter().flatten().any(|part| part.name.contains("Podman"));
+            let problem = cluster_network::engine_problem(is_podman, engine.firewall.as_deref());
+            settings.network.engine_problem.send_replace(problem);
+            let version = found.version.unwrap_or_default();
             let unheld = engine.unenforced_limits();
             Ok::<_, EngineError>((engine, EngineFacts { version, unenforced: unheld }))
         };

@@ -97,7 +97,7 @@ pub(super) fn host_config(order: &LaunchSpec, weighs: bool) -> HostConfig {
             Some(resolver) => list(&resolver.search),
             None => list(&options.dns_search),
         },
-        dns_options: list(&options.dns_opt),
+        dns_options: list(order.resolver.as_ref().map_or(&options.dns_opt, |own| &own.options)),
         extra_hosts: list(&options.extra_hosts),
         runtime: options.runtime.clone(),
         pid_mode: options.host_pid.then(|| "host".to_owned()),

@@ -71,7 +71,7 @@ impl NetworkFollower {
         handle: ClusterNetwork,
     ) -> Option<Self> {
         let support = support(config, &spec.borrow());
-        set_support(spec, support.as_ref().copied().map_err(String::as_str));
+        set_support(spec, &handle, support.as_ref().copied().map_err(String::as_str));
         let backend = match support {
             Ok(backend) => backend,
             Err(why) => {
@@ -113,11 +113,13 @@ impl NetworkFollower {
 
     async fn watch_range(&self) {
         let mut ranges = self.handle.range.subscribe();
+        let mut engine = self.handle.engine_problem.subscribe();
         loop {
             let range = *ranges.borrow_and_update();
             let collides = self.on_node(move |node| node.check_range(range)).await.is_err();
             tokio::select! {
                 _ = ranges.changed() => {}
+                _ = engine.changed() => {}
                 () = tokio::time::sleep(COLLISION_INTERVAL), if collides => {}
             }
         }

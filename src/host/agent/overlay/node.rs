@@ -27,8 +27,13 @@ use crate::rpc::{self, v1};
 const FAILURE_HOLD: Millis = Millis::from_secs(300);
 
 /// Tells the scheduler whether this node takes members.
-pub(super) fn set_support(spec: &watch::Sender<NodeSpec>, support: Result<Backend, &str>) {
-    let mut value = match support {
+pub(super) fn set_support(
+    spec: &watch::Sender<NodeSpec>,
+    handle: &ClusterNetwork,
+    support: Result<Backend, &str>,
+) {
+    let engine_problem = *handle.engine_problem.borrow();
+    let mut value = match engine_problem.map_or(support, Err) {
         Ok(Backend::Kernel) => "kernel".to_owned(),
         Ok(Backend::Userspace) => "userspace".to_owned(),
         Err(why) => format!("no: {}", why.replace(char::is_control, " ")),
@@ -92,6 +97,12 @@ pub(super) struct NodeParts {
     pub(super) tunnel: watch::Sender<Option<Tunnel>>,
 }
 
+impl NodeParts {
+    fn set_problem(&self, why: Option<&str>) {
+        set_support(&self.spec, &self.handle, why.map_or(Ok(self.backend), Err));
+    }
+}
+
 /// The node's keys, topology and data path.
 pub(super) struct NodeNetwork {
     parts: NodeParts,
@@ -139,7 +150,10 @@ impl NodeNetwork {
         let why = checked.as_ref().err().map(ToString::to_string);
         set_collision(&self.parts.spec, why.as_deref().filter(|_| self.overlay.is_some()));
         if !self.is_used() {
-            set_support(&self.parts.spec, why.as_deref().map_or(Ok(self.parts.backend), Err));
+            self.parts.set_problem(why.as_deref());
+        } else if self.overlay.is_some() {
+            // The engine may have changed.
+            self.parts.set_problem(None);
         }
         checked
     }
@@ -240,7 +254,7 @@ impl NodeNetwork {
         };
         match Overlay::start(config, &data_path_topology(topology)) {
             Ok(overlay) => {
-                set_support(&parts.spec, Ok(parts.backend));
+                parts.set_problem(None);
                 (self.is_installed, self.failed, self.keys) = (true, None, Some(keys.clone()));
                 Ok(self.overlay.insert(Arc::new(overlay)).clone())
             }
@@ -250,7 +264,7 @@ impl NodeNetwork {
                     let _ = orch_overlay::remove();
                 }
                 let why = error.to_string();
-                set_support(&parts.spec, Err(why.as_str()));
+                parts.set_problem(Some(&why));
                 parts.handle.path.send_replace(DataPath::Failed(why));
                 self.failed = Some((parts.clock.now(), range));
                 Err(error)
@@ -265,7 +279,7 @@ impl NodeNetwork {
         {
             self.failed = None;
             self.parts.handle.path.send_replace(DataPath::Unused);
-            set_support(&self.parts.spec, Ok(self.parts.backend));
+            self.parts.set_problem(None);
         }
         Ok(())
     }

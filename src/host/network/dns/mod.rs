@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::answer::{QueryContext, QueryOutcome, answer};
 pub use self::bridge::Bridge;
 use self::upstream::Upstreams;
-pub use self::upstream::search_domains;
+pub use self::upstream::{resolver_options, search_domains};
 use crate::clock::SharedClock;
 use crate::limits::{DNS_CONNECTIONS_MAX, DNS_FORWARDS_MAX};
 use crate::model::agent::{DnsListen, LegacyDomain};

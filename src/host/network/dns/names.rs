@@ -167,6 +167,9 @@ fn resolve_mesos(known: &ServiceCatalog, domain: &[String], labels: &[String]) -
 /// `leader`, `master`, `master0`, `slave`, and their SRV records such as `_leader._tcp`.
 fn resolve_cluster(known: &ServiceCatalog, front: &[String], domain: &[String]) -> Resolution {
     let (role, is_srv) = match front {
+        // A longer domain, such as example.org, has records that are not ours.
+        [] if domain.len() == 1 => return Resolution::Empty,
+        [protocol] if domain.len() == 1 && udp(protocol).is_some() => return Resolution::Empty,
         [role] => (role.as_str(), false),
         [role, protocol] if role.starts_with('_') && udp(protocol).is_some() => (&role[1..], true),
         _ => return Resolution::Foreign,
@@ -220,8 +223,10 @@ fn resolve_app(known: &ServiceCatalog, front: &[String]) -> Resolution {
         }
         [] => return Resolution::Empty,
     };
-    let Some((service, owner)) = find_app(known, &app.collect::<Vec<_>>().join(".")) else {
-        return Resolution::Unknown;
+    let name = app.collect::<Vec<_>>().join(".");
+    let Some((service, owner)) = find_app(known, &name) else {
+        // NXDOMAIN would also deny the names below it (RFC 8020).
+        return if known.has_legacy_group(&name) { Resolution::Empty } else { Resolution::Unknown };
     };
     match protocol {
         None => hosts(service),

@@ -129,6 +129,13 @@ pub fn search_domains() -> Vec<String> {
     parse_search_domains(&fs::read_to_string(RESOLV_CONF).unwrap_or_default())
 }
 
+/// This host's resolver options.
+pub fn resolver_options() -> Vec<String> {
+    let settings = fs::read_to_string(RESOLV_CONF).unwrap_or_default();
+    let lines = settings.lines().filter_map(|line| line.strip_prefix("options"));
+    lines.flat_map(str::split_whitespace).map(str::to_owned).collect()
+}
+
 /// Parses the search domains; of several lines, the last one counts.
 fn parse_search_domains(settings: &str) -> Vec<String> {
     let words = settings.lines().rev().find_map(|line| {

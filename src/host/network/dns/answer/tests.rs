@@ -139,6 +139,11 @@ fn names_of_mesos_dns_go_on_working() {
         ("marathon.mesos", a, "No Error 10.0.0.99".to_owned()),
         ("_web.shop._tcp.marathon.mesos", RecordType::SRV, format!("No Error {http}")),
         ("_http._web.shop._tcp.marathon.mesos", RecordType::SRV, format!("No Error {http}")),
+        ("shop.marathon.mesos", a, "No Error ".to_owned()),
+        ("shop._tcp.marathon.slave.mesos", a, "No Error ".to_owned()),
+        ("_tcp.mesos", a, "No Error ".to_owned()),
+        ("mesos", a, "No Error ".to_owned()),
+        ("hop.marathon.mesos", a, "Non-Existent Domain ".to_owned()),
         ("db.shop.marathon.mesos", a, "Non-Existent Domain ".to_owned()),
     ] {
         assert_eq!(said(name, kind), expected, "{name} {kind}");
