@@ -9,11 +9,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tokio::time::Instant;
 
 use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply};
+use super::types::TypeConfig;
 use crate::model::server::Server;
 use crate::model::time::Timestamp;
 
@@ -87,6 +88,29 @@ impl LeaderConnection {
              server), empty its data directory, and start it with --join",
             self.0.me.name
         ));
+    }
+
+    /// Stops the server, and returns false, if the leader has other entries in place of those that
+    /// it has applied. Raft takes committed entries for equal, and would keep both states.
+    pub(super) fn check_applied(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let (term, applied) = self.0.raft_metrics(|own| (own.current_term, own.last_applied));
+        // An earlier leader may have entries that were never committed.
+        let Some(applied) = applied.filter(|_| rpc.vote.leader_id.term >= term) else {
+            return true;
+        };
+        let sent = rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
+        let mut known = sent.take_while(|id| id.index <= applied.index);
+        let Some(other) = known.find(|id| id.leader_id.term > applied.leader_id.term) else {
+            return true;
+        };
+        self.0.fail(format!(
+            "the leader lacks acknowledged writes that this server has, at entry {} or before: another \
+             server's data directory was restored from an older copy, or its disk has lost writes. \
+             Keep this data directory, which has those writes, and replace this server: see \
+             \"Replace a server\" in orch help backup",
+            other.index
+        ));
+        false
     }
 }
 

@@ -123,7 +123,7 @@ impl Raft for RaftService {
             let rpc: AppendEntriesRequest<TypeConfig> = unpack(&bytes).ok()?;
             line.set_cluster_time(rpc.vote.leader_id.term, bytes.state_time_ms);
             line.check_acknowledged(rpc.vote.leader_id.term, bytes.acknowledged);
-            Some((rpc, (messages, line)))
+            line.check_applied(&rpc).then_some((rpc, (messages, line)))
         });
         let input = Box::pin(input);
         let answers = self.0.raft.stream_append(input).map(|answer| match answer {

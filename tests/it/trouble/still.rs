@@ -67,3 +67,32 @@ fn a_server_put_back_from_an_older_copy_stops_and_says_why() {
     // The others need it no more than before.
     write(&cluster, "after");
 }
+
+#[test]
+fn a_server_with_writes_that_the_majority_has_forgotten_stops_and_says_why() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let mut others = cluster.servers();
+    others.retain(|server| *server != leader);
+    let (data, copy) = (cluster.member(&others[0]).data_dir.clone(), cluster.path().join("copy"));
+    cluster.stop(&others[0]);
+    let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap();
+    assert!(copied.success());
+    cluster.start_member(&others[0]);
+    cluster.stop(&others[1]);
+    for value in ["1", "2", "3"] {
+        wait_until("a write", LONG, || {
+            let done = cluster.orch_at(&leader, &["var", "put", "forgotten", value]);
+            if done.code == 0 { Ok(()) } else { Err(done.to_string()) }
+        });
+    }
+    [&others[0], &leader].into_iter().for_each(|server| cluster.kill(server));
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    others.iter().for_each(|server| cluster.spawn(server));
+    others.iter().for_each(|server| cluster.wait_ready(server));
+    cluster.spawn(&leader);
+    let status = cluster.process(&leader).wait(LONG);
+    let log = cluster.log(&leader);
+    assert!(!status.success() && log.contains("the leader lacks acknowledged writes"), "{log}");
+}
