@@ -330,6 +330,8 @@ fn port_at(port: &PortSpec, addresses: Value) -> Value {
 fn resources(wanted: &ResourceRequest) -> Value {
     let mut map = Map::new();
     let cpu = wanted.cpu_reserved.or(wanted.cpu_milli).filter(|milli| *milli > 0);
+    // Only the default can be above the limit.
+    let cpu = cpu.filter(|milli| wanted.cpu_milli.is_none_or(|limit| *milli <= limit));
     put_unless_empty(&mut map, "cpu", cpu.map_or(Value::Null, cores));
     let memory = wanted.memory_reserved.or(wanted.memory).filter(|bytes| *bytes > 0);
     put_unless_empty(&mut map, "memory", memory.map_or(Value::Null, bytes));

@@ -40,6 +40,11 @@ fn inspected(job: &JobSpec) -> JobSpec {
 }
 
 #[test]
+fn limits_below_the_default_reservations_are_unchanged_by_inspect() {
+    accepted("job: a\nimage: x\nlimits: { cpu: 0.05, memory: 16Mi }\n");
+}
+
+#[test]
 fn the_examples_of_each_release_are_accepted_and_unchanged_by_inspect() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/job-files");
     let mut count = 0;
