@@ -113,7 +113,7 @@ fn with_members(own: &EmptyServer, all: &[&ServerReport]) -> Option<FoundingStep
         }
         members.push(server);
         if *has_leader {
-            led.push(server.id);
+            led.push((server, voters));
         }
         if !voters.is_empty() {
             lost.push(voters.iter().filter(is_emptied).count() * 2 >= voters.len());
@@ -121,6 +121,19 @@ fn with_members(own: &EmptyServer, all: &[&ServerReport]) -> Option<FoundingStep
     }
     if members.is_empty() {
         return None;
+    }
+    for (index, (a, its)) in led.iter().enumerate() {
+        let is_apart = |voters: &[Server]| {
+            !its.is_empty()
+                && !voters.is_empty()
+                && voters.iter().all(|voter| its.iter().all(|other| other.id != voter.id))
+        };
+        if let Some((b, _)) = led.iter().skip(index + 1).find(|(_, voters)| is_apart(voters)) {
+            return Some(FoundingStep::Wait(format!(
+                "the servers at {} and {} belong to two clusters; list only those of one in --join",
+                a.rpc_addr, b.rpc_addr
+            )));
+        }
     }
     let members = names(members);
     // A server that has lost its majority may still believe that it leads.
@@ -137,7 +150,7 @@ fn with_members(own: &EmptyServer, all: &[&ServerReport]) -> Option<FoundingStep
              their data is lost, see \"Majority lost\" in orch help backup"
         ))
     } else {
-        FoundingStep::Join(led)
+        FoundingStep::Join(led.iter().map(|(server, _)| server.id).collect())
     })
 }
 

@@ -36,8 +36,11 @@ pub(crate) fn node_ownership(
 ) -> Result<(), Status> {
     let connected = |node: &NodeName| peers.get(node).is_some_and(|peer| peer.connected);
     let name = &spec.name;
-    let is_known = state.node(name).is_some_and(|node| node.agent_id == spec.agent_id);
-    if is_known && renamed && connected(name) {
+    let known = state.node(name).filter(|node| node.agent_id == spec.agent_id);
+    let has_moved =
+        known.is_some_and(|node| node.advertised_address() != spec.advertised_address());
+    let is_known = known.is_some();
+    if is_known && (renamed || has_moved) && connected(name) {
         return Err(Status::already_exists(format!(
             "its data directory belongs to node {name}, which is connected from another host; if \
              this one is a copy of that host, start its agent with an empty --data-dir"

@@ -51,6 +51,18 @@ fn the_first_server_founds_once_all_have_promised() {
 }
 
 #[test]
+fn a_server_that_finds_two_clusters_joins_neither() {
+    let step = |has_leader| {
+        let stage = FoundingStage::Member { voters: set(&[7]).servers, has_leader, founders: None };
+        let reports = [member(1, true, None), ServerReport { server: server(7, 7), stage }];
+        decide(&server(4, 4), &promised(&[]), &reports, &[])
+    };
+    waits(&step(true), "s1:7401 and s7:7401 belong to two clusters");
+    // It may be a server that was replaced long ago.
+    assert_eq!(step(false), FoundingStep::Join(vec![1]));
+}
+
+#[test]
 fn settings_that_do_not_fit_found_nothing() {
     let own = promised(&[1, 2, 3]);
     let step = |more: &[ServerReport], problems: &[String]| {
