@@ -208,8 +208,13 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
     }
     let of_steps = keys::names(&keys::TASK).chain(["retries", "completions"]);
     for key in of_steps.filter(|key| steps && *key != "labels") {
-        if let Some(item) = fields.get(key) {
-            item.invalid(report, "belongs to a step; move it to one of those under steps");
+        match fields.get(key) {
+            // Release 0.2.0 accepted this spelling.
+            Some(item) if key == "stop_grace" => item.ignored(report, "in a job with steps"),
+            Some(item) => {
+                item.invalid(report, "belongs to a step; move it to one of those under steps")
+            }
+            None => {}
         }
     }
     true

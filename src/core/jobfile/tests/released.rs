@@ -45,6 +45,12 @@ fn limits_below_the_default_reservations_are_unchanged_by_inspect() {
 }
 
 #[test]
+fn stop_grace_beside_steps_is_only_a_warning() {
+    let warnings = accepted("job: a\nsteps: { s: { run: x } }\nstop_grace: 1s\n");
+    assert!(warnings.iter().any(|text| text.contains("stop_grace")), "{warnings:?}");
+}
+
+#[test]
 fn the_examples_of_each_release_are_accepted_and_unchanged_by_inspect() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/job-files");
     let mut count = 0;

@@ -40,7 +40,7 @@ fn keys_without_effect_are_refused() {
         (step("command: x, retries: 3"), "unknown key \"retries\"; use retry"),
         (step("command: x, if: 'true'"), "use when"),
         (beside("cleanup_timeout: 1m"), "cleanup_timeout: has no effect"),
-        (beside("stop_grace: 1s"), "stop_grace: belongs to a step"),
+        (beside("stop_grace_period: 1s"), "stop_grace_period: belongs to a step"),
         (beside("inputs: { v: { default: '${{ run.id }}' } }"), "inputs.v.default: has ${{ }}"),
         (
             beside("on_failure: { webhook: 'https://x/${{run.id}}' }"),
