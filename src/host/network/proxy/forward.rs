@@ -41,15 +41,18 @@ enum FailureCause {
     /// The replica has closed a reused connection, which says nothing about its health.
     ClosedIdle,
     /// The replica has stated over HTTP/2 that it did not process the request (RFC 9113, 8.7).
-    Unprocessed,
+    Refused,
+    /// The same, by retiring its connection, which says nothing about its health.
+    Retired,
 }
 
-fn is_unprocessed(error: &hyper::Error) -> bool {
-    error.source().and_then(|source| source.downcast_ref::<h2::Error>()).is_some_and(|error| {
-        // Only the streams above the last processed one fail with the GOAWAY itself.
-        error.is_remote()
-            && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
-    })
+fn unprocessed(error: &hyper::Error) -> Option<FailureCause> {
+    let error = error.source()?.downcast_ref::<h2::Error>().filter(|error| error.is_remote())?;
+    // Only the streams above the last processed one fail with the GOAWAY itself.
+    if error.is_go_away() {
+        return Some(FailureCause::Retired);
+    }
+    (error.reason() == Some(h2::Reason::REFUSED_STREAM)).then_some(FailureCause::Refused)
 }
 
 /// Why one attempt has failed, with the request if it was not sent.
@@ -74,9 +77,8 @@ impl AttemptError {
             _ if error.source().is_some_and(|source| source.is::<RequestBodyError>()) => {
                 FailureCause::Client
             }
-            _ if is_unprocessed(&error) => FailureCause::Unprocessed,
             Some(std::io::ErrorKind::TimedOut) => FailureCause::Unreachable,
-            _ => FailureCause::Replica,
+            _ => unprocessed(&error).unwrap_or(FailureCause::Replica),
         };
         Self { why: cause.to_string(), fault, unsent }
     }
@@ -204,19 +206,22 @@ impl Forwarding<'_> {
                 }
                 Err(error) => error,
             };
-            let is_unprocessed = fault == FailureCause::Unprocessed;
+            let is_unprocessed = matches!(fault, FailureCause::Refused | FailureCause::Retired);
             let again = copy.filter(|_| repeatable || is_unprocessed);
+            // A replica that refuses all calls has to be left out.
+            let is_excused = !was_closed
+                && (matches!(fault, FailureCause::ClosedIdle | FailureCause::Retired)
+                    || (fault == FailureCause::Refused && again.is_some()));
             if fault == FailureCause::Client
-                || (is_unprocessed && !was_closed)
+                || (is_unprocessed && is_excused)
                 || (fault == FailureCause::ClosedIdle && unsent.is_some())
             {
                 checked.discard();
             }
             match fault {
                 FailureCause::Client => return Err(ForwardError::ClientAborted(why)),
-                FailureCause::ClosedIdle | FailureCause::Unprocessed
-                    if !std::mem::replace(&mut was_closed, true) =>
-                {
+                _ if is_excused => {
+                    was_closed = true;
                     (next, same_replica) = (unsent.or(again), Some(replica));
                     reuse = reuse.max(ConnReuse::New);
                 }
@@ -286,6 +291,10 @@ impl Forwarding<'_> {
                     if error.unsent.is_some() {
                         error.fault = FailureCause::ClosedIdle;
                     }
+                    // It counts as open until its earlier streams have ended.
+                    if matches!(error.fault, FailureCause::ClosedIdle | FailureCause::Retired) {
+                        replica.discard_http2_conn(thread, &bundle);
+                    }
                     Err(error)
                 }
             };
@@ -323,6 +332,10 @@ impl Forwarding<'_> {
             .iter()
             .any(|name| headers::has(response.headers(), name));
         let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        if switches && upgrade.is_none() {
+            let why = "it switched protocols without being asked".to_owned();
+            return Err(AttemptError { why, fault: FailureCause::Replica, unsent: None });
+        }
         headers::rewrite_response(response.headers_mut(), switches);
         match upgrade.filter(|_| switches) {
             Some(client) => {

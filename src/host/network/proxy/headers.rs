@@ -131,13 +131,16 @@ pub(super) fn is_secure(headers: &HeaderMap, origin: &ClientOrigin) -> bool {
 
 /// Whether a client requests a protocol upgrade, for example to WebSocket.
 pub(super) fn wants_upgrade(request: &request::Parts) -> bool {
-    let has_token = |value: &HeaderValue| {
-        let value = value.to_str().unwrap_or_default();
-        value.split(',').any(|token| token.trim().eq_ignore_ascii_case("upgrade"))
+    let has_token = |name, wanted: &str| {
+        let values = request.headers.get_all(name).into_iter();
+        let mut tokens = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
+        tokens.any(|token| token.trim().eq_ignore_ascii_case(wanted))
     };
     request.version == Version::HTTP_11
         && has(&request.headers, &UPGRADE)
-        && request.headers.get_all(CONNECTION).iter().any(has_token)
+        && has_token(CONNECTION, "upgrade")
+        // The requests within such a connection would pass no route and no rule.
+        && !has_token(UPGRADE, "h2c")
 }
 
 /// Whether a request is a call of gRPC, which needs HTTP/2 all the way.
@@ -220,7 +223,9 @@ fn original_port(headers: &HeaderMap, host: &HeaderValue) -> Option<HeaderValue>
     let in_host = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     let port = match headers.get(FORWARDED_PROTO).and_then(first) {
         None => in_host.filter(|_| has(headers, &FORWARDED_HOST))?,
-        Some("https" | "HTTPS" | "wss") => in_host.unwrap_or(443),
+        Some(scheme) if scheme.eq_ignore_ascii_case("https") || scheme == "wss" => {
+            in_host.unwrap_or(443)
+        }
         Some(_) => in_host.unwrap_or(80),
     };
     Some(port.into())

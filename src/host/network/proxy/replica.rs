@@ -209,6 +209,13 @@ impl Replica {
         }
     }
 
+    /// Sends no further request over it.
+    pub(super) fn discard_http2_conn(&self, thread: usize, conn: &Http2Conn) {
+        if let Some(bundles) = self.http2_conns.get(thread) {
+            lock(bundles).retain(|other| !Arc::ptr_eq(&other.streams, &conn.streams));
+        }
+    }
+
     /// An HTTP/2 connection with capacity for one more request; unless `is_shared`, a new one for
     /// this request alone.
     pub(super) async fn http2_conn(

@@ -3,6 +3,7 @@
 
 mod connection_auth;
 mod http2;
+mod reuse;
 mod rules;
 mod transports;
 

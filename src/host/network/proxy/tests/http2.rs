@@ -8,6 +8,16 @@ fn go_away(last_stream: u8) -> Vec<u8> {
     [&settings[..], &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_stream, 0, 0, 0, 0]].concat()
 }
 
+async fn await_request(replica: &mut ScriptedPeer) {
+    const HEADERS: u8 = 1;
+    let mut head = [0; 9];
+    while head[3] != HEADERS {
+        replica.0.read_exact(&mut head).await.unwrap();
+        let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        replica.0.read_exact(&mut payload).await.unwrap();
+    }
+}
+
 impl Fixture {
     async fn http2_client(&self) -> h2::client::SendRequest<Bytes> {
         let (sender, connection) = h2::client::handshake(self.connect().await).await.unwrap();
@@ -17,15 +27,9 @@ impl Fixture {
 
     /// Accepts a connection, and retires it once the first request has arrived.
     async fn retire(&self, last_stream: u8) -> ScriptedPeer {
-        const HEADERS: u8 = 1;
         let mut replica = self.accept().await;
         replica.read_until("SM\r\n\r\n").await;
-        let mut head = [0; 9];
-        while head[3] != HEADERS {
-            replica.0.read_exact(&mut head).await.unwrap();
-            let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
-            replica.0.read_exact(&mut payload).await.unwrap();
-        }
+        await_request(&mut replica).await;
         replica.0.write_all(&go_away(last_stream)).await.unwrap();
         replica.0.shutdown().await.unwrap();
         replica
@@ -52,13 +56,20 @@ async fn only_a_call_that_was_not_processed_is_refused_for_a_retry() {
 #[tokio::test]
 async fn a_request_without_a_body_that_was_not_processed_is_sent_again() {
     let fixture = Fixture::with_rules("upstream: h2c").await;
-    let mut client = fixture.client("POST / HTTP/1.1\r\nhost: shop.test\r\n\r\n").await;
-    let _retired = fixture.retire(0).await;
+    let mut client = fixture.http2_client().await;
+    // An earlier stream keeps the retired connection open.
+    let _earlier = client.send_request(post("text/plain"), true).unwrap();
+    let mut retired = fixture.accept().await;
+    retired.read_until("SM\r\n\r\n").await;
+    await_request(&mut retired).await;
+    let (response, _) = client.send_request(post("text/plain"), true).unwrap();
+    await_request(&mut retired).await;
+    retired.0.write_all(&go_away(1)).await.unwrap();
     let mut replica = h2::server::handshake(fixture.accept().await.0).await.unwrap();
     let (_, mut respond) = soon(replica.accept()).await.unwrap().unwrap();
     respond.send_response(Response::new(()), true).unwrap();
     tokio::spawn(async move { replica.accept().await.is_some() });
-    assert_eq!(client.status().await, 200);
+    assert_eq!(soon(response).await.unwrap().status(), 200);
 }
 
 #[tokio::test]
