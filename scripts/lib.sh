@@ -219,6 +219,7 @@ need_debian() {
 
 ENGINE_PID=''        # of the dockerd started here
 ENGINE_PIDFILE=''
+ENGINE_DATA=''       # its directory, if it is not the machine's own engine
 ENGINE_LOG=''
 ENGINE_PROBLEM=''    # why no engine is available
 
@@ -251,7 +252,7 @@ engine_start() {
     engine_answers && { good 'Docker engine installed and started'; return 0; }
     engine_is_closed && return 1
   fi
-  if [ -d /run/systemd/system ] && as_root systemctl start docker >/dev/null 2>&1; then
+  if [ -z "$ENGINE_DATA" ] && [ -d /run/systemd/system ] && as_root systemctl start docker >/dev/null 2>&1; then
     engine_answers && { good 'Docker engine started (systemd)'; return 0; }
     engine_is_closed && return 1
   fi
@@ -263,7 +264,7 @@ engine_start() {
   local group
   group=$(id -gn)
   # In its own session, so that Ctrl-C does not stop it before the containers.
-  as_root setsid dockerd --group "$group" >"$ENGINE_LOG" 2>&1 &
+  as_root setsid dockerd --group "$group" ${ENGINE_DATA:+--data-root "$ENGINE_DATA"} >"$ENGINE_LOG" 2>&1 &
   local waited
   for ((waited = 0; waited < 120; waited++)); do
     if engine_answers; then
@@ -289,6 +290,7 @@ engine_stop() {
     [ -d "/proc/$ENGINE_PID" ] || break
     sleep 0.25
   done
+  [ -z "$ENGINE_DATA" ] || [ -d "/proc/$ENGINE_PID" ] || rm -rf --one-file-system "$ENGINE_DATA"
   ENGINE_PID=''
   rm -f "$ENGINE_LOG"
 }
