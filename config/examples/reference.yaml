@@ -245,6 +245,7 @@ disconnect:                    # when a node and the servers have no contact
 
 shutdown_delay: 2s             # time from leaving the endpoints to the stop signal [2s]
 publish_not_ready: false       # true: 0.JOB.PROJECT.orch resolves before the replica is ready [false]
+# endpoint_mode: vip           # on cluster networks, its name is one address that stays [dnsrr]
 
 # --- proxies ----------------------------------------------------------------------------------
 expose:                        # how ports are reached through orch proxy; the keys are names of ports
@@ -265,12 +266,14 @@ expose:                        # how ports are reached through orch proxy; the k
     timeout: 1m                # how long a replica may take until its response begins [1m]
     max_requests: 10000        # at a time on each proxy, which refuses more [10000]
     # strip_prefix: true       # replicas get /7 for /cart/7 [false]
+    # prefix_redirects: true   # /cart redirects to /cart/, and Location gets /cart back [false]
     # upstream: https          # what replicas speak; or h2c [http]
     # insecure: true           # any certificate; or ca: PEM text, with server_name [the first host]
     # proxy_protocol: v2       # or v1: connections to replicas begin with a PROXY header
     # headers: { request: { X-Env: prod }, response: { Server: "" } }   # "" removes a header
     # allow: [10.0.0.0/8]      # addresses that may connect [all]
     # auth: { basic: { secret: admins, realm: Shop } }   # an htpasswd file; or users: [USER:HASH]
+    # auth: { basic: { secret: admins, allow_preflight: true } }   # CORS preflights pass [false]
     # auth: { forward: "http://sso.default.orch/verify", headers: [X-User] }
     # rate_limit: 100/s        # for each client address; or /m, /h
     # max_body: 10Mi           # of a request [any]

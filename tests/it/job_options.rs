@@ -56,13 +56,15 @@ fn a_container_has_the_options_of_its_service() {
     cluster.agent("n1", &["--runtime", "docker", "--allow-privileged"]);
     let image = require_image();
     let script = "ulimit -n; grep -c . /dev/null; df -k /dev/shm | tail -1 | awk '{print $2}'; \
-                  cat /proc/sys/net/core/somaxconn; grep db /etc/hosts; cat /etc/resolv.conf; \
+                  cat /proc/sys/net/core/somaxconn /proc/sys/net/ipv4/neigh/eth0/app_solicit; \
+                  grep db /etc/hosts; cat /etc/resolv.conf; \
                   id -G; stat -c %a /run; ls /dev/fuse; cat /proc/1/comm; exec sleep 1000";
     cluster
         .run(&format!(
             "job: web\nreplicas: 1\nimage: {image}\ncommand: [sh, -c, \"{script}\"]\n\
              stop_signal: SIGKILL\nports: ['127.0.0.1::80']\nulimits: {{ nofile: 4096 }}\n\
-             shm_size: 8m\nsysctls: [net.core.somaxconn=1234]\nextra_hosts: ['db:10.0.0.5']\n\
+             shm_size: 8m\nsysctls: [net.core.somaxconn=1234, net.ipv4.neigh.eth0.app_solicit=4321]\n\
+             extra_hosts: ['db:10.0.0.5']\n\
              dns: 10.0.0.53\ndns_search: a.example\ngroup_add: ['1234']\n\
              tmpfs: '/run:size=1m,mode=711'\ndevices: [/dev/fuse]\ninit: true\n\
              pids_limit: 100\ncpuset: 0\ncpu_shares: 300\nlabels: {{ traefik.enable: 'true' }}\n"
@@ -85,7 +87,8 @@ fn a_container_has_the_options_of_its_service() {
         let logs = cluster.orch(&["logs", "web"]).ok();
         if logs.stdout.contains("init") { Ok(logs.stdout) } else { Err(logs.stdout) }
     });
-    for line in ["4096", "8192", "1234", "nameserver 10.0.0.53", "search a.example", "711"] {
+    for line in ["4096", "8192", "1234", "4321", "nameserver 10.0.0.53", "search a.example", "711"]
+    {
         assert!(printed.lines().any(|found| found.contains(line)), "{line} in {printed}");
     }
     assert!(printed.contains("10.0.0.5") && printed.contains("/dev/fuse"), "{printed}");

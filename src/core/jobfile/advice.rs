@@ -56,7 +56,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("stdin_open", TERMINAL),
     ("use_api_socket", "mount the engine's socket under volumes"),
     ("volumes_from", "give both tasks the same named volume"),
-    ("endpoint_mode", "remove it; names resolve to the nodes of all ready replicas"),
     ("generic_resources", "use resources.gpu"),
 ];
 

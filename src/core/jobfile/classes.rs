@@ -44,7 +44,8 @@ pub static CLASSES: LazyLock<Vec<(&str, &str, KeyClass)>> = LazyLock::new(|| {
 #[rustfmt::skip]
 const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("job", "job timeout cleanup_timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
-             publish_not_ready expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
+             publish_not_ready endpoint_mode expose tasks steps trigger inputs on_failure depends_on \
+             placement", Harmless),
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas autoscale per completions parallelism", QUOTA),
     ("job", "priority", Bounded("`--max-priority`")),
@@ -137,12 +138,12 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("update.checks", "job", JOBS),
     ("expose", "mode balance sticky redirect_to_https priority group timeout max_requests", Harmless),
     ("expose", "strip_prefix upstream ca insecure server_name proxy_protocol headers allow auth \
-                rate_limit max_body compress access_log acme", Harmless),
+                rate_limit max_body compress access_log acme prefix_redirects", Harmless),
     ("expose.headers", "request response", Harmless),
     ("expose.auth", "basic headers", Harmless),
     ("expose.auth", "forward", Bounded("jobs of the project, and those shared with it")),
     ("expose.auth", "forward", Needs(HostNetwork, "at a loopback address")),
-    ("expose.auth.basic", "users realm", Harmless),
+    ("expose.auth.basic", "users realm allow_preflight", Harmless),
     ("expose.auth.basic", "secret", SECRETS),
     ("expose", "host path redirect_from", OWNER),
     ("expose", "port", FIRST),

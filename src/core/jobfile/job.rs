@@ -122,6 +122,7 @@ pub(super) fn read_item(
         expose: expose.unwrap_or_default(),
         ..JobSpec::new(name?, kind?, tasks)
     };
+    crate::networks::read_endpoint_mode(&fields, &mut spec, report);
     crate::autoscale::read(&fields, &mut spec, report);
     crate::scheduling::read_gang(&fields, &mut spec, report);
     label_container(&mut spec);
@@ -169,7 +170,7 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
 }
 
 /// Keys that a workflow can't have.
-const NOT_IN_WORKFLOWS: [&str; 11] = [
+const NOT_IN_WORKFLOWS: [&str; 12] = [
     "gang",
     "autoscale",
     "replicas",
@@ -181,6 +182,7 @@ const NOT_IN_WORKFLOWS: [&str; 11] = [
     "update",
     "depends_on",
     "expose",
+    "endpoint_mode",
 ];
 /// Keys that have no effect on a workflow.
 const IGNORED_IN_WORKFLOWS: [&str; 3] = ["disconnect", "shutdown_delay", "publish_not_ready"];

@@ -93,6 +93,10 @@ pub(super) const JOB: &[Key] = &[
         "true: the DNS names of single replicas resolve before they are ready [default: false]",
     ),
     key(
+        "endpoint_mode",
+        "its name on cluster networks: vip, one stable address, or dnsrr, its replicas [default: dnsrr]",
+    ),
+    key(
         "expose",
         "how its ports are reached through proxies: a map from port to { host, path } for HTTP, or to \
          { port } for connections",

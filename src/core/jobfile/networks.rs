@@ -5,13 +5,15 @@ use std::net::IpAddr;
 
 use crate::keys;
 use crate::limits::TASK_OPTION_ITEMS_MAX;
-use crate::model::job::{NetworkMode, SharedNetwork, Subnet};
+use crate::model::cluster_network::EndpointMode;
+use crate::model::job::{JobSpec, NetworkMode, SharedNetwork, Subnet};
 use crate::model::name::{JobId, NetworkName, TaskName};
 use crate::options::is_host_name;
 use crate::reader::{Diagnostics, Fields, Item, report_unknown_value};
 use crate::task::{MapKind, text_map};
 use crate::tree::Value;
 use crate::validate::is_volume_name;
+use crate::workflow::read_enum;
 
 const EXPECTED: &str = "a list of networks, for example [ shop ]";
 
@@ -59,6 +61,18 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> ParsedNetwo
         ports.invalid(report, "can't be reached with network_mode: none; remove one of them");
     }
     networks
+}
+
+pub(super) fn read_endpoint_mode(
+    fields: &Fields<'_>,
+    spec: &mut JobSpec,
+    report: &mut Diagnostics,
+) {
+    let Some(item) = fields.get("endpoint_mode") else { return };
+    spec.endpoint_mode = read_enum(&item, EndpointMode::NAMES, report);
+    if !spec.tasks.is_empty() && spec.cluster_task().is_none() {
+        item.invalid(report, "applies to cluster networks only; add a network with scope: cluster");
+    }
 }
 
 fn mode(item: &Item<'_>, report: &mut Diagnostics) -> Option<NetworkMode> {

@@ -86,6 +86,9 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
     put_unless_empty(&mut file, "reschedule", reschedule(&spec.reschedule));
     put_unless_empty(&mut file, "update", update(spec));
     put_unless_empty(&mut file, "disconnect", disconnect(&spec.disconnect));
+    if let Some(mode) = spec.endpoint_mode {
+        put(&mut file, "endpoint_mode", json!(mode.as_str()));
+    }
     if spec.publish_not_ready {
         put(&mut file, "publish_not_ready", json!(true));
     }

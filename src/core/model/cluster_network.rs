@@ -1,7 +1,8 @@
 //! Networks that span hosts: their names, addresses and settings.
 //!
 //! A node has one block of the cluster's range. An allocation has one address of its node's block,
-//! `Grant::address`, for all its networks. `topology` has what agents know of them.
+//! `Grant::address`, for all its networks. A job can have a service address too, from blocks at the
+//! end of the range. `topology` has what agents know of them.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -10,11 +11,13 @@ use std::str::FromStr;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use super::access::{UnknownValueError, words};
 use super::allocation::Grant;
-use super::job::{JobSpec, PortSpec, SharedNetwork, TaskSpec};
-use super::name::{NetworkName, ProjectName};
+use super::job::{JobKind, JobSpec, PortSpec, SharedNetwork, TaskSpec};
+use super::name::{AllocId, JobName, NetworkName, ProjectName};
 use super::node::NodeSpec;
 use super::time::Millis;
+use crate::limits::NAME_CHARS_MAX;
 
 pub mod topology;
 
@@ -24,6 +27,28 @@ pub const SUPPORT_ATTRIBUTE: &str = "network.cluster";
 pub const COLLISION_ATTRIBUTE: &str = "network.collision";
 /// The attribute of nodes whose host runs a proxy.
 pub const PROXY_ATTRIBUTE: &str = "network.proxy";
+/// The attribute of nodes that have service addresses, and answer their peers' tests of forwarding.
+pub const VIP_ATTRIBUTE: &str = "network.vip";
+/// The node attribute with the fault that the node's own test has found on its host.
+pub const FAULT_ATTRIBUTE: &str = "network.fault";
+/// The node attribute that names a peer which the node does not reach, with the likely cause.
+pub const UNREACHABLE_ATTRIBUTE: &str = "network.unreachable";
+
+words! {
+    /// What the name of a job resolves to, with Swarm's words.
+    EndpointMode, "endpoint mode" {
+        /// One address that stays, and leads to the ready replicas.
+        Vip = "vip",
+        /// The addresses of the ready replicas.
+        Dnsrr = "dnsrr",
+    }
+}
+
+/// The host name of a replica on cluster networks: `db-a17`.
+pub fn host_name(job: &JobName, alloc: AllocId) -> String {
+    let (job, suffix) = (job.as_str(), format!("-{alloc}"));
+    format!("{}{suffix}", &job[..job.len().min(NAME_CHARS_MAX - suffix.len())])
+}
 
 /// A cluster network. It exists while it has members.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -78,6 +103,12 @@ impl NetworkRange {
     /// The numbers of its blocks.
     pub fn blocks(self) -> std::ops::Range<u32> {
         AddressBlock::of(self.0.network()).0..AddressBlock::of(self.0.broadcast()).0 + 1
+    }
+
+    /// The blocks that services may take: the last quarter.
+    pub fn service_blocks(self) -> std::ops::Range<u32> {
+        let all = self.blocks();
+        all.end - (all.end - all.start) / 4..all.end
     }
 }
 
@@ -179,6 +210,20 @@ impl JobSpec {
         self.tasks.iter().find(|task| task.has_cluster_network())
     }
 
+    /// Whether it gets a service address by default: a Compose service with one replica.
+    pub fn is_single_service(&self) -> bool {
+        self.endpoint_mode.is_none()
+            && self.is_compose()
+            && self.autoscale.is_none()
+            && self.kind == JobKind::Service { replicas: 1 }
+    }
+
+    /// Whether its name resolves to its service address, if it has one.
+    pub fn wants_service_address(&self) -> bool {
+        (self.endpoint_mode == Some(EndpointMode::Vip) || self.is_single_service())
+            && self.cluster_task().is_some()
+    }
+
     /// Whether a port is only reached at the allocation's address, and not published on the host:
     /// its task is on a cluster network, and it names no port or address of the host.
     pub fn is_cluster_port(&self, port: &PortSpec) -> bool {
@@ -207,6 +252,16 @@ impl NodeSpec {
         let value = self.attributes.get(SUPPORT_ATTRIBUTE).map(String::as_str);
         let value = value.ok_or("needs an agent of release 0.3 or later with Docker")?;
         value.strip_prefix("no: ").map_or(Ok(value), Err)
+    }
+
+    /// Why it takes no new members of cluster networks, although it keeps those that it has.
+    pub fn network_fault(&self) -> Option<&str> {
+        self.attributes.get(FAULT_ATTRIBUTE).map(String::as_str)
+    }
+
+    /// Whether it takes members that would not know service addresses.
+    pub fn lacks_service_addresses(&self) -> bool {
+        self.network_support().is_ok() && !self.attributes.contains_key(VIP_ATTRIBUTE)
     }
 }
 

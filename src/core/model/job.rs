@@ -68,6 +68,9 @@ pub struct JobSpec {
     /// Whether the DNS names of single replicas resolve while they are not ready.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub publish_not_ready: bool,
+    /// What its name leads to on cluster networks; the default depends on `is_single_service`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint_mode: Option<super::cluster_network::EndpointMode>,
     /// The system that sets the number of replicas, for example an autoscaler: submissions don't
     /// change it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,6 +112,7 @@ impl JobSpec {
             disconnect: DisconnectPolicy::default(),
             shutdown_delay: Self::shutdown_delay_default(),
             publish_not_ready: false,
+            endpoint_mode: None,
             replicas_owner: None,
             autoscale: None,
             depends_on: Vec::new(),

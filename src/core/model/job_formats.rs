@@ -66,11 +66,13 @@ impl JobSpec {
 
     /// Whether a server of release 0.3.0 would drop a part of it.
     pub fn needs_format_4(&self) -> bool {
-        self.all_tasks().any(|task| {
-            task.options.default_working_dir.is_some()
-                || task.options.metrics_job().is_some()
-                || task.options.mounts.values().any(MountOptions::has_cluster_keys)
-        })
+        self.endpoint_mode.is_some()
+            || self.expose.values().any(|exposed| exposed.rules.needs_format_4())
+            || self.all_tasks().any(|task| {
+                task.options.default_working_dir.is_some()
+                    || task.options.metrics_job().is_some()
+                    || task.options.mounts.values().any(MountOptions::has_cluster_keys)
+            })
     }
 
     /// Converts the persistent volumes of an app to those of release 0.3.0: one on each node.

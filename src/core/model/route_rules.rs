@@ -1,4 +1,4 @@
-//! What proxies check and change on a route, besides balancing. All of it needs format 3.
+//! What proxies check and change on a route, besides balancing. All of it needs format 3 or later.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,6 +22,9 @@ pub struct RouteRules {
     /// Whether the matched path is removed from a request.
     #[serde(skip_serializing_if = "is_default")]
     pub strip_prefix: bool,
+    /// Whether the removed path gets a slash by a redirect, and is added to the replica's redirects.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prefix_redirects: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub upstream: Upstream,
     /// PEM certificates that a replica's is verified with; none: the host's authorities.
@@ -71,6 +74,12 @@ impl RouteRules {
         is_default(self)
     }
 
+    /// Whether a server of release 0.3.0 would drop one of them.
+    pub fn needs_format_4(&self) -> bool {
+        self.prefix_redirects
+            || matches!(self.auth, Some(RouteAuth::Basic { allow_preflight: true, .. }))
+    }
+
     /// Whether only some clients may use the route.
     pub fn restricts_access(&self) -> bool {
         !self.allow.is_empty() || self.auth.is_some()
@@ -116,6 +125,7 @@ impl RouteRules {
             ("max_body", self.max_body.is_some()),
             ("auth", self.auth.is_some()),
             ("strip_prefix", self.strip_prefix),
+            ("prefix_redirects", self.prefix_redirects),
             ("headers", self.request_headers.len() + self.response_headers.len() > 0),
             ("upstream", self.upstream != Upstream::Http),
             ("proxy_protocol", self.proxy_protocol.is_some()),
@@ -157,12 +167,12 @@ pub enum RouteAuth {
     Basic {
         users: UserSource,
         realm: Option<String>,
+        /// Whether a browser's CORS preflight, which never has a password, passes.
+        #[serde(default, skip_serializing_if = "is_default")]
+        allow_preflight: bool,
     },
     /// Another service decides, and these headers of its response go to the replica.
-    Forward {
-        url: String,
-        headers: Vec<String>,
-    },
+    Forward { url: String, headers: Vec<String> },
 }
 
 /// Where the lines of a password file are.
@@ -216,7 +226,8 @@ mod tests {
     fn sharing_a_route_bypasses_no_restriction() {
         let open = RouteRules::default();
         let listed = RouteRules { allow: vec!["::1".parse().unwrap()], ..open.clone() };
-        let auth = Some(RouteAuth::Basic { users: UserSource::Lines(Vec::new()), realm: None });
+        let users = UserSource::Lines(Vec::new());
+        let auth = Some(RouteAuth::Basic { users, realm: None, allow_preflight: false });
         let locked = RouteRules { auth, ..open.clone() };
         assert!(locked.may_serve(&locked) && locked.may_serve(&open));
         assert!(

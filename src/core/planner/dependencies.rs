@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::allocation::{AllocStatus, Allocation};
+use crate::model::allocation::{AllocStatus, Allocation, Health};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
@@ -100,6 +100,17 @@ pub(super) fn unblocked_since(state: &State, job: &Job) -> Option<Timestamp> {
     first_placed_at(state, job).or_else(|| spec.depends_on.iter().filter_map(changed).max())
 }
 
+/// Whether `spec` finds `needed` on a cluster network by a name that has only ready replicas.
+fn is_named_when_ready(state: &State, spec: &JobSpec, needed: &JobSpec) -> bool {
+    let Some((own, other)) = spec.cluster_task().zip(needed.cluster_task()) else { return false };
+    let is_shared = |name| other.cluster_networks().any(|(known, _)| known == name);
+    let has_address =
+        needed.wants_service_address() && state.networks().services().contains_key(&needed.id());
+    !has_address
+        && spec.project == needed.project
+        && own.cluster_networks().any(|(name, _)| is_shared(name))
+}
+
 /// Why a dependency is not met.
 pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<String> {
     let name = needed.job.relative_to(&spec.project);
@@ -141,7 +152,13 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
     let live = || state.live_of(&needed.job).filter(|alloc| alloc.is_active() && stays(alloc));
     if needed.until == DependencyCondition::Started {
         let runs = live().any(|alloc| alloc.status == AllocStatus::Running);
-        return (!runs).then(|| format!("{name} has not started yet"));
+        if !runs {
+            return Some(format!("{name} has not started yet"));
+        }
+        // A check that has failed may be waiting for this job.
+        let has_name = !is_named_when_ready(state, spec, job.spec())
+            || live().any(|alloc| state.serves(job, alloc) || alloc.health == Health::Unhealthy);
+        return (!has_name).then(|| format!("the name of {name} has no ready replica yet"));
     }
     let is_ready = |alloc: &Allocation| state.serves(job, alloc);
     let ready = live().filter(|alloc| is_ready(alloc)).count();

@@ -28,6 +28,7 @@ mod deployments;
 mod fleet_view;
 mod images;
 mod incremental;
+mod networks;
 mod node_faults;
 mod offers;
 mod placement;

@@ -49,7 +49,8 @@ pub const THIRD: u32 = 3;
 /// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
 /// faults of nodes; canaries that grow with their share, and checks that fail while paused;
 /// `metrics.job`; PagerDuty, filters of receivers and silences, and inhibition by receiver; roles
-/// of format 2 that gain the permissions of format 3.
+/// of format 2 that gain the permissions of format 3; service addresses, and keys that lost nodes
+/// announce again; `prefix_redirects` and `allow_preflight`.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;
@@ -65,6 +66,9 @@ pub fn to_stored(mut job: JobSpec, format: u32) -> JobSpec {
     if format < FOURTH && job.needs_format_4() {
         job.each_part(|part| part.tasks.iter_mut().for_each(TaskSpec::translate_for_format_3));
         job.translate_volumes_for_format_3();
+        if job.is_compose() {
+            job.endpoint_mode = None;
+        }
     }
     if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
         Arc::make_mut(workflow).drop_notes();

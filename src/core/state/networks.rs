@@ -1,4 +1,5 @@
-//! Cluster networks: each node's block of addresses, its leases and its public keys.
+//! Cluster networks: each node's block of addresses, its leases and its public keys, and the
+//! service addresses of jobs.
 //!
 //! A placement takes a lease. It outlives its allocation, until the leader has seen that no node
 //! routes the address any more. Who is on which network follows from the allocations.
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::format::THIRD;
+use super::format::{FOURTH, THIRD};
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX};
@@ -18,7 +19,7 @@ use crate::model::access::{MemberId, MemberRole};
 use crate::model::allocation::Allocation;
 use crate::model::cluster_network::{AddressBlock, NetworkRange, Tunnel, TunnelKey};
 use crate::model::job::JobSpec;
-use crate::model::name::{AllocId, NodeName};
+use crate::model::name::{AllocId, JobId, NodeName};
 
 /// A tunnel, with the certificate that announced it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +56,11 @@ pub enum NetworkEdit {
     ReleaseAddress(NodeName, AllocId),
     /// Frees a block without leases, and drops the node's keys.
     ReleaseBlock(NodeName),
+    /// Closes the tunnels to a lost node, until it is up to date and announces its keys again.
+    DropTunnel(NodeName),
+    /// For a job that has none.
+    AssignService(JobId, Ipv4Addr),
+    ReleaseService(JobId),
 }
 
 /// The leader's changes. Those that no longer fit the state are skipped.
@@ -67,7 +73,10 @@ impl Change for NetworkChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        use NetworkEdit::{AssignService, DropTunnel, ReleaseService};
+        let is_newer =
+            |edit| matches!(edit, &(DropTunnel(_) | AssignService(..) | ReleaseService(_)));
+        if self.0.iter().any(is_newer) { FOURTH } else { THIRD }
     }
 
     fn base_work(&self, _state: &State) -> u64 {
@@ -99,7 +108,10 @@ impl From<NetworkChange> for Command {
 pub struct NetworkTable {
     range: NetworkRange,
     hosts: OrdMap<NodeName, Arc<NetworkHost>>,
-    /// Index: the blocks in use.
+    services: OrdMap<JobId, Ipv4Addr>,
+    /// Index: the addresses of `services`.
+    service_addresses: OrdSet<Ipv4Addr>,
+    /// Index: the blocks that nodes or services use.
     blocks: OrdSet<u32>,
     /// Index: the free blocks that follow one in use, so that finding one needs no scan.
     gaps: OrdSet<u32>,
@@ -115,6 +127,42 @@ impl NetworkTable {
     /// The nodes with a block, by name. One may have been removed from the cluster.
     pub fn hosts(&self) -> &OrdMap<NodeName, Arc<NetworkHost>> {
         &self.hosts
+    }
+
+    /// The service addresses. A job keeps its own while it is on a cluster network.
+    pub fn services(&self) -> &OrdMap<JobId, Ipv4Addr> {
+        &self.services
+    }
+
+    /// Whether a service can get this address.
+    pub fn is_free_for_service(&self, address: Ipv4Addr) -> bool {
+        let block = AddressBlock::of(address);
+        self.range.service_blocks().contains(&block.0)
+            && (2..=254).contains(&address.octets()[3])
+            && !self.service_addresses.contains(&address)
+            && (!self.blocks.contains(&block.0) || self.has_services(block))
+    }
+
+    fn has_services(&self, block: AddressBlock) -> bool {
+        self.service_addresses.range(block.address(0)..=block.address(255)).next().is_some()
+    }
+
+    fn put_service(&mut self, job: &JobId, address: Ipv4Addr) {
+        let block = AddressBlock::of(address);
+        self.services.insert(job.clone(), address);
+        self.service_addresses.insert(address);
+        self.blocks.insert(block.0);
+        self.index_gaps(block);
+    }
+
+    fn remove_service(&mut self, job: &JobId) {
+        let Some(address) = self.services.remove(job) else { return };
+        self.service_addresses.remove(&address);
+        let block = AddressBlock::of(address);
+        if !self.has_services(block) {
+            self.blocks.remove(&block.0);
+            self.index_gaps(block);
+        }
     }
 
     /// Why a node can't give an address to another allocation.
@@ -207,7 +255,7 @@ impl NetworkTable {
 
     fn edit(&mut self, edit: &NetworkEdit) {
         match edit {
-            NetworkEdit::SetRange(range) => self.range = *range,
+            NetworkEdit::SetRange(range) => *self = Self { range: *range, ..Self::default() },
             NetworkEdit::AssignBlock(node) => self.update(node, |_| {}),
             NetworkEdit::SetTunnel(node, new) => {
                 self.update(node, |host| host.announced = Some(*new))
@@ -216,6 +264,9 @@ impl NetworkTable {
                 self.update(node, |host| host.leases.retain(|_, holder| *holder != *id));
             }
             NetworkEdit::ReleaseBlock(node) => self.remove(node),
+            NetworkEdit::DropTunnel(node) => self.update(node, |host| host.announced = None),
+            NetworkEdit::AssignService(job, address) => self.put_service(job, *address),
+            NetworkEdit::ReleaseService(job) => self.remove_service(job),
         }
     }
 }
@@ -225,6 +276,7 @@ impl NetworkTable {
 pub(crate) enum NetworkTableRow {
     Range(NetworkRange),
     Host(NodeName, Arc<NetworkHost>),
+    Service(JobId, Ipv4Addr),
 }
 
 impl Table for NetworkTable {
@@ -234,19 +286,24 @@ impl Table for NetworkTable {
         let range = (self.range != NetworkRange::default()).then_some(self.range);
         let hosts = self.hosts.iter();
         let hosts = hosts.map(|(node, host)| NetworkTableRow::Host(node.clone(), host.clone()));
-        range.map(NetworkTableRow::Range).into_iter().chain(hosts)
+        let services = self.services.iter();
+        let services = services.map(|(job, at)| NetworkTableRow::Service(job.clone(), *at));
+        range.map(NetworkTableRow::Range).into_iter().chain(hosts).chain(services)
     }
 
     fn put_row(&mut self, row: NetworkTableRow) {
         match row {
             NetworkTableRow::Range(range) => self.range = range,
             NetworkTableRow::Host(node, host) => self.put(&node, Arc::unwrap_or_clone(host)),
+            NetworkTableRow::Service(job, address) => self.put_service(&job, address),
         }
     }
 
     /// No old key comes back. Addresses that were leased since stay so, since nodes still route
-    /// them, unless the snapshot has them too.
+    /// them, unless the snapshot has them too. Services keep the addresses that programs have learned.
     fn merge_current(&mut self, now: &State, _from_other_cluster: bool) {
+        let restored = self.services.clone();
+        restored.keys().for_each(|job| self.remove_service(job));
         if self.hosts.is_empty() {
             self.range = now.networks.range;
         }
@@ -264,6 +321,11 @@ impl Table for NetworkTable {
                 });
             } else if self.range == now.networks.range && !self.blocks.contains(&current.block.0) {
                 self.put(node, (**current).clone());
+            }
+        }
+        for (job, address) in now.networks.services.iter().chain(&restored) {
+            if !self.services.contains_key(job) && self.is_free_for_service(*address) {
+                self.put_service(job, *address);
             }
         }
     }
@@ -304,6 +366,13 @@ impl State {
             NetworkEdit::ReleaseBlock(node) => {
                 table.hosts.get(node).is_some_and(|host| host.leases.is_empty())
             }
+            NetworkEdit::DropTunnel(node) => {
+                table.hosts.get(node).is_some_and(|host| host.announced.is_some())
+            }
+            NetworkEdit::AssignService(job, address) => {
+                !table.services.contains_key(job) && table.is_free_for_service(*address)
+            }
+            NetworkEdit::ReleaseService(job) => table.services.contains_key(job),
         }
     }
 }

@@ -12,10 +12,24 @@ pub struct NetworkRow {
     pub name: String,
     /// The allocations on it, by address.
     pub members: Vec<NetworkMemberRow>,
+    /// The jobs with a service address.
+    #[serde(default)]
+    pub services: Vec<NetworkServiceRow>,
     /// The jobs that its members admit, as `PROJECT/JOB`.
     pub allow: Vec<String>,
     /// What needs attention.
     pub warnings: Vec<String>,
+}
+
+/// An address that stays, and leads to the ready replicas of a job.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct NetworkServiceRow {
+    /// The job's name.
+    pub job: String,
+    /// The address.
+    pub address: String,
+    /// The names that resolve to it.
+    pub names: Vec<String>,
 }
 
 /// An allocation on a cluster network.
@@ -72,7 +86,7 @@ pub struct TunnelRow {
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// Its peer; none if the test could not run.
+    /// Its peer, or itself for a fault within its host; none if the test could not run.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.
     pub round_trip_micros: Option<u64>,

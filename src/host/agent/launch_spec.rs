@@ -186,6 +186,12 @@ pub struct ContainerResolver {
 }
 
 impl LaunchSpec {
+    /// The host name and address of a task on cluster networks.
+    pub(super) fn cluster_host(&self) -> Option<(String, Ipv4Addr)> {
+        let name = crate::model::cluster_network::host_name(&self.job.name, self.key.alloc);
+        Some((name, self.cluster_address?))
+    }
+
     /// The launch spec for the task with that name; none if the assignment has no such task.
     pub(super) fn new(
         assignment: &Assignment,
@@ -326,6 +332,9 @@ fn environment(
     set("ORCH_NODE", order.owner.node.to_string());
     set("ORCH_VERSION", assignment.version.to_string());
     set("ORCH_HOST", address.to_owned());
+    if let Some(address) = assignment.grant.address {
+        set("ORCH_CLUSTER_ADDRESS", address.to_string());
+    }
     if let Some(attempt) = &assignment.grant.attempt {
         set("ORCH_RUN", format!("{}.{}", order.job.name, order.index));
         set("ORCH_STEP", attempt.name.clone());

@@ -261,10 +261,10 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
     fn find<'a>(&'a self, mesos_tasks: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>>;
 
     /// The image that the node has under a name, digest or ID. Its digest is that in the repository
-    /// of `name`.
+    /// of the task's image.
     fn image<'a>(
         &'a self,
-        _name: &'a str,
+        _task: &'a TaskSpec,
         _reference: &'a str,
     ) -> RuntimeFuture<'a, Option<Image>> {
         Box::pin(async { Ok(None) })

@@ -10,15 +10,16 @@ use ipnet::Ipv4Net;
 
 use crate::links::Binding;
 use crate::nftables::{
-    Field, NFPROTO_BRIDGE, NFPROTO_IPV4, Rule, TYPE_IFNAME, Transaction, count_rules, rule,
-    table_handle,
+    Field, NFPROTO_BRIDGE, NFPROTO_IPV4, Rule, TYPE_ADDRESS, TYPE_IFNAME, Transaction, count_rules,
+    rule, table_handle,
 };
+use crate::probes::{CALLER, LISTENER};
 use crate::types::{BRIDGE, MARK, Network, TUNNEL, node_address};
 
 // Not indexes: with those, a saved ruleset fails to load once a container has ended.
 const IIFNAME: Field = Field::DeviceName(6);
 const OIFNAME: Field = Field::DeviceName(7);
-const L4PROTO: Field = Field::Meta(16);
+pub(crate) const L4PROTO: Field = Field::Meta(16);
 const CT_STATE: Field = Field::Conntrack(0);
 const CT_DIRECTION: Field = Field::Conntrack(1);
 const ETHER_DADDR: Field = Field::Header { layer: 0, offset: 0, len: 6 };
@@ -26,24 +27,27 @@ const ETHER_SADDR: Field = Field::Header { layer: 0, offset: 6, len: 6 };
 const ETHER_TYPE: Field = Field::Header { layer: 0, offset: 12, len: 2 };
 const ARP_SENDER_MAC: Field = Field::Header { layer: 1, offset: 8, len: 6 };
 const ARP_SENDER: Field = Field::Header { layer: 1, offset: 14, len: 4 };
-const SADDR: Field = Field::Header { layer: 1, offset: 12, len: 4 };
-const DADDR: Field = Field::Header { layer: 1, offset: 16, len: 4 };
+pub(crate) const SADDR: Field = Field::Header { layer: 1, offset: 12, len: 4 };
+pub(crate) const DADDR: Field = Field::Header { layer: 1, offset: 16, len: 4 };
+const SADDR_LAST: Field = Field::Header { layer: 1, offset: 15, len: 1 };
+const DADDR_LAST: Field = Field::Header { layer: 1, offset: 19, len: 1 };
 const ICMP_TYPE: Field = Field::Header { layer: 2, offset: 0, len: 1 };
-const DPORT: Field = Field::Header { layer: 2, offset: 2, len: 2 };
+pub(crate) const DPORT: Field = Field::Header { layer: 2, offset: 2, len: 2 };
 const ICMP: u8 = 1;
-const TCP: u8 = 6;
-const UDP: u8 = 17;
+pub(crate) const TCP: u8 = 6;
+pub(crate) const UDP: u8 = 17;
 const ICMP_REDIRECT: u8 = 5;
 const ICMP_ECHO: u8 = 8;
 const RELATED: u32 = 4;
+const NEW: u32 = 8;
 const REPLY: u8 = 1;
 const PREROUTING: u32 = 0;
 const FORWARD: u32 = 2;
-const OUTPUT: u32 = 3;
+pub(crate) const OUTPUT: u32 = 3;
 /// After connection tracking and `mangle`, before the NAT of published ports.
 const PRIORITY: i32 = -140;
 /// Types and lengths of keys.
-const ADDRESS: (u32, usize) = (7, 4);
+const ADDRESS: (u32, usize) = (TYPE_ADDRESS, 4);
 const MAC: (u32, usize) = (9, 6);
 const PORT: (u32, usize) = (TYPE_IFNAME, 16);
 const BINDING: (u32, usize) = (PORT.0 << 12 | MAC.0 << 6 | ADDRESS.0, 28);
@@ -74,7 +78,7 @@ impl Ruleset {
     fn bridge_table(&self, change: &mut Transaction) {
         change.table(NFPROTO_BRIDGE);
         let (mut ports, mut macs, mut bound) = (Vec::new(), Vec::new(), Vec::new());
-        for Binding { port, mac, address } in &self.bindings {
+        for Binding { port, mac, address, .. } in &self.bindings {
             let port = format!("{port:\0<16}");
             ports.extend(port.as_bytes());
             macs.extend(mac);
@@ -135,14 +139,21 @@ impl Ruleset {
                 rules.push(allow(reply().in_set(&[SADDR], &members).in_set(&[DADDR], &callers)));
             }
         }
-        rules.push(rule().deny());
+        for (from, to) in [(1, CALLER), (CALLER, CALLER), (CALLER, LISTENER)] {
+            rules.push(allow(rule().is(SADDR_LAST, &[from]).is(DADDR_LAST, &[to])));
+            rules.push(allow(reply().is(SADDR_LAST, &[to]).is(DADDR_LAST, &[from])));
+        }
         change.chain("networks", None, rules);
+        // Older kernels can only reject after routing, so a new connection is checked again there.
+        let refuse = [rule().is(L4PROTO, &[TCP]).reject(true), rule().reject(false)];
+        change.chain("refuse", None, [rule().jump("networks")].into_iter().chain(refuse).collect());
+        let local = || from_device(BRIDGE).within(SADDR, self.block).within(DADDR, self.range);
+        let new = || local().has_bit(CT_STATE, NEW);
+        change.chain("forward", Some((FORWARD, PRIORITY)), vec![new().goto("refuse")]);
         let entry = vec![
-            from_device(BRIDGE)
-                .within(SADDR, self.block)
-                .within(DADDR, self.range)
-                .goto("networks"),
-            from_device(TUNNEL).within(DADDR, self.block).goto("networks"),
+            local().jump("networks"),
+            from_device(TUNNEL).within(DADDR, self.block).jump("networks"),
+            allow(new()),
             from_device("lo").accept(),
             from_device(BRIDGE).deny(),
             rule().within(SADDR, self.range).deny(),

@@ -1,21 +1,23 @@
 //! Converges the host's devices, routes and rules on a topology.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ipnet::Ipv4Net;
 use rustix::thread::{CapabilitySet, capabilities};
 
 use crate::filter::{self, Ruleset};
 use crate::kernel::{self, KernelTunnel};
+use crate::nat::ContainerNat;
 use crate::netlink::context;
+use crate::probes::{self, Probes};
 use crate::types::{
-    BRIDGE, Backend, Config, MTU, Network, PathCheck, Peer, PeerStatus, PrivateKey, Status, TUNNEL,
-    Topology, node_address,
+    BRIDGE, Backend, Config, ContainerProcess, HostFault, MTU, Network, PathCheck, Peer,
+    PeerStatus, PrivateKey, Status, TUNNEL, Topology, node_address,
 };
 use crate::userspace::UserspaceTunnel;
 use crate::{iptables, links, ping, routing};
@@ -62,6 +64,11 @@ pub fn support() -> io::Result<Backend> {
     }
 }
 
+/// Whether this process can have probes, and give containers service addresses.
+pub fn can_enter_namespaces() -> bool {
+    capabilities(None).is_ok_and(|own| own.effective.contains(CapabilitySet::SYS_ADMIN))
+}
+
 /// Removes the tunnel, routes and rules, also those of an earlier process. Drop the `Overlay` first.
 pub fn remove() -> io::Result<()> {
     let _claim = claim()?;
@@ -98,6 +105,9 @@ struct HostState {
     networks: Vec<Network>,
     /// The filter in the kernel.
     installed: Option<(Ruleset, filter::Fingerprint)>,
+    nat: ContainerNat,
+    /// None while the bridge is missing.
+    probes: Option<Arc<Probes>>,
 }
 
 impl std::fmt::Debug for Overlay {
@@ -119,8 +129,9 @@ impl Overlay {
             routing::check_range(range)?;
         }
         let (peers, networks) = (usable_peers(&config, topology), topology.networks.clone());
+        let (tunnel, installed, nat, probes) = Default::default();
         let mut host =
-            HostState { config, tunnel: None, mtu: MTU, peers, networks, installed: None };
+            HostState { config, tunnel, mtu: MTU, peers, networks, installed, nat, probes };
         host.repair()?;
         Ok(Self { range, block, host: Mutex::new(host), _claim: claim })
     }
@@ -133,6 +144,11 @@ impl Overlay {
     /// The addresses of this node.
     pub fn block(&self) -> Ipv4Net {
         self.block
+    }
+
+    /// The containers that can use service addresses; kept up to date.
+    pub fn service_users(&self) -> Arc<Mutex<BTreeSet<Ipv4Addr>>> {
+        lock(&self.host).nat.users.clone()
     }
 
     /// Replaces the topology. Open connections that it no longer allows pass no more packets.
@@ -154,7 +170,12 @@ impl Overlay {
 
     /// Binds the bridge port of the running container with that MAC address to `address`. The
     /// binding is stored in the port, so that it outlives this process and ends with the container.
-    pub fn attach(&self, address: Ipv4Addr, mac: &str) -> io::Result<()> {
+    pub fn attach(
+        &self,
+        address: Ipv4Addr,
+        mac: &str,
+        process: Option<ContainerProcess>,
+    ) -> io::Result<()> {
         if !self.block.contains(&address) || address == node_address(self.block) {
             return Err(io::Error::other(format!(
                 "{address} is not for replicas of {}",
@@ -162,8 +183,8 @@ impl Overlay {
             )));
         }
         let mut host = lock(&self.host);
-        let mac =
-            links::bind(address, mac).map_err(context("can't bind the container's interface"))?;
+        let mac = links::bind(address, mac, process)
+            .map_err(context("can't bind the container's interface"))?;
         host.update_filter()?;
         links::probe_neighbour(address, mac)
     }
@@ -194,8 +215,40 @@ impl Overlay {
         Ok(Status { backend: host.config.backend, mtu: host.mtu, peers: tunnel.status()? })
     }
 
-    /// Tests the path to the peer with that block, within 5 s. Checks may run side by side.
-    pub fn check(&self, block: Ipv4Net) -> io::Result<PathCheck> {
+    /// Tests what containers need within this host. None also while it has no bridge.
+    pub fn check_host(&self, has_dns: bool) -> io::Result<Option<HostFault>> {
+        let probes = lock(&self.host).probes.clone();
+        probes.map_or(Ok(None), |probes| probes.check_host(self.block, has_dns))
+    }
+
+    /// Tests the path to the peer with that block, within 10 s: up to its containers if it
+    /// `has_probe`, else to its host. Checks may run side by side.
+    pub fn check(&self, block: Ipv4Net, has_probe: bool) -> io::Result<PathCheck> {
+        let tunnel = self.check_tunnel(block)?;
+        if !has_probe || matches!(tunnel, PathCheck::UnknownPeer | PathCheck::NoHandshake) {
+            return Ok(tunnel);
+        }
+        let (probes, mtu) = {
+            let host = lock(&self.host);
+            (host.probes.clone(), host.mtu)
+        };
+        let connect = || probes::connect(block, probes::CALLER);
+        let real = match &probes {
+            Some(probes) => probes.caller.enter(|| Ok(connect()))?,
+            None => connect(),
+        };
+        Ok(match (real, tunnel) {
+            // Its host drops ICMP.
+            (Some(round_trip), PathCheck::NoReply) => PathCheck::Ok { round_trip, mtu },
+            (Some(_), _) => tunnel,
+            // The host's own packets are not forwarded.
+            (None, _) if probes.is_some() && connect().is_some() => PathCheck::NotForwardedHere,
+            (None, PathCheck::NoReply) => tunnel,
+            (None, _) => PathCheck::NotForwardedThere,
+        })
+    }
+
+    fn check_tunnel(&self, block: Ipv4Net) -> io::Result<PathCheck> {
         let (peer, mtu) = {
             let host = lock(&self.host);
             (host.peers.get(&block).cloned(), host.mtu)
@@ -228,6 +281,7 @@ impl HostState {
             tracing::info!("restoring the firewall rules of cluster networks");
             self.installed = None;
         }
+        self.update_probes()?;
         self.update_filter()?;
         let device = links::find(TUNNEL)?.map(|link| link.index);
         self.tunnel.take_if(|(index, tunnel)| device != Some(*index) || !tunnel.is_running());
@@ -248,6 +302,22 @@ impl HostState {
         bridge.map_or(Ok(()), |_| iptables::install())
     }
 
+    /// Traffic does not depend on them.
+    fn update_probes(&mut self) -> io::Result<()> {
+        let are_ports = Probes::are_among(&links::ports()?);
+        self.probes.take_if(|_| !are_ports);
+        match (&self.probes, links::find(BRIDGE)?) {
+            (Some(probes), _) => probes.close_connections(),
+            (None, Some(bridge)) if can_enter_namespaces() => {
+                let created = Probes::create(&self.config, bridge.index);
+                let log = |error: &io::Error| tracing::debug!(%error, "can't create probes");
+                self.probes = created.inspect_err(log).ok().map(Arc::new);
+            }
+            (None, _) => {}
+        }
+        Ok(())
+    }
+
     fn update_filter(&mut self) -> io::Result<()> {
         let wanted = Ruleset {
             range: self.config.range,
@@ -255,6 +325,8 @@ impl HostState {
             networks: self.networks.clone(),
             bindings: links::ports()?.iter().filter_map(links::Link::binding).collect(),
         };
+        // First, so that a new container has its service addresses before it can ask for them.
+        self.nat.update(&self.config, &self.networks, &wanted.bindings);
         if self.installed.as_ref().is_none_or(|(installed, _)| *installed != wanted) {
             let rules = wanted.install().map_err(context("can't add nftables rules"))?;
             self.installed = Some((wanted, rules));

@@ -1,11 +1,15 @@
-//! The exception from the engine's `FORWARD DROP`, which no other table can overrule.
+//! The exceptions from the engine's `FORWARD DROP`, which no other table can overrule.
 
 use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Between the bridge and the tunnel; `filter` has decided before.
-const RULE: &str = "-i orchnet-+ -o orchnet-+ -j ACCEPT";
+const RULES: [&str; 2] = [
+    // Between the bridge and the tunnel; `filter` has decided before.
+    "-i orchnet-+ -o orchnet-+ -j ACCEPT",
+    // To published ports of the same host, which the engine's `userland-proxy: false` leads there.
+    "-i orch-outside -o orch-outside -m conntrack --ctstate DNAT -j ACCEPT",
+];
 
 fn program() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -31,14 +35,15 @@ pub(crate) fn install() -> io::Result<()> {
     // A reload of the firewall may have removed the engine's chains.
     let chain =
         if run("-S FORWARD")?.contains("-j DOCKER-USER") { "DOCKER-USER" } else { "FORWARD" };
-    if !run(&format!("-S {chain}"))?.contains(RULE) {
-        run(&format!("-I {chain} {RULE}"))?;
+    let known = run(&format!("-S {chain}"))?;
+    for rule in RULES.iter().filter(|rule| !known.contains(*rule)) {
+        run(&format!("-I {chain} {rule}"))?;
     }
     Ok(())
 }
 
 pub(crate) fn remove() -> io::Result<()> {
-    for rule in run("-S")?.lines().filter(|line| line.ends_with(RULE)) {
+    for rule in run("-S")?.lines().filter(|line| RULES.iter().any(|rule| line.ends_with(rule))) {
         run(&rule.replacen("-A", "-D", 1))?;
     }
     Ok(())

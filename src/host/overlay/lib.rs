@@ -4,7 +4,7 @@
 //! the host answers all ARP requests and routes each packet, to another port or into the tunnel.
 //! `filter` marks what is allowed, and `routing` routes only marked packets, so that a host whose
 //! firewall rules were flushed is closed. Every call blocks, and acts in the network namespace of
-//! its thread.
+//! its thread. `nat` translates service addresses, and `probes` test the path of containers.
 //!
 //! Never names another package of orch. Start at `Overlay`.
 
@@ -12,23 +12,26 @@ mod types;
 mod netlink;
 mod links;
 mod routing;
+mod namespace;
 mod nftables;
+mod nat;
 mod filter;
 mod iptables;
 mod kernel;
 mod sessions;
 mod userspace;
 mod ping;
+mod probes;
 mod host;
 pub mod testbed;
 #[cfg(test)]
 mod tests;
 
-pub use host::{Overlay, remove, support};
+pub use host::{Overlay, can_enter_namespaces, remove, support};
 pub use ipnet::Ipv4Net;
 pub use netlink::{Attributes, read_replies};
 pub use routing::{check_range, route_collisions};
 pub use types::{
-    BRIDGE, Backend, Config, MTU, Network, PathCheck, Peer, PeerStatus, PrivateKey, PublicKey,
-    Status, Topology, node_address,
+    BRIDGE, Backend, Config, ContainerProcess, HostFault, MTU, Network, OUTSIDE_BRIDGE, PathCheck,
+    Peer, PeerStatus, PrivateKey, PublicKey, Status, Topology, node_address,
 };

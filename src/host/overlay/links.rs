@@ -11,7 +11,7 @@ use crate::netlink::{
     AF_INET, Attributes, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, Payload, array_at,
     attrs, ignore, route,
 };
-use crate::types::BRIDGE;
+use crate::types::{BRIDGE, ContainerProcess};
 
 const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
@@ -36,6 +36,7 @@ const IPV4_DEVCONF_FORWARDING: u16 = 1;
 const IPV4_DEVCONF_PROXY_ARP: u16 = 3;
 const IPV4_DEVCONF_SRC_VMARK: u16 = 24;
 const IPV4_DEVCONF_PROXY_ARP_PVLAN: u16 = 25;
+const IPV4_DEVCONF_ROUTE_LOCALNET: u16 = 26;
 const NDA_DST: u16 = 1;
 const NDA_LLADDR: u16 = 2;
 const NUD_PROBE: u16 = 0x10;
@@ -54,21 +55,24 @@ pub(crate) struct Link {
 }
 
 /// The only source addresses that a port may use.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Binding {
     pub(crate) port: String,
     pub(crate) mac: [u8; 6],
     pub(crate) address: Ipv4Addr,
+    /// None if release 0.3.0 has bound it.
+    pub(crate) process: Option<ContainerProcess>,
 }
 
 impl Link {
+    /// From the alias `ADDRESS MAC [PID [dns]]`.
     pub(crate) fn binding(&self) -> Option<Binding> {
-        let (address, mac) = self.alias.split_once(' ')?;
-        Some(Binding {
-            port: self.name.clone(),
-            mac: parse_mac(mac)?,
-            address: address.parse().ok()?,
-        })
+        let mut words = self.alias.split(' ');
+        let (address, mac) = (words.next()?.parse().ok()?, parse_mac(words.next()?)?);
+        let pid = words.next().and_then(|pid| pid.parse().ok());
+        let process =
+            pid.map(|pid| ContainerProcess { pid, redirects_dns: words.next().is_some() });
+        Some(Binding { port: self.name.clone(), mac, address, process })
     }
 }
 
@@ -112,6 +116,18 @@ pub(crate) fn index(name: &str) -> io::Result<u32> {
 
 pub(crate) fn name(index: u32) -> io::Result<Option<String>> {
     Ok(query(0, &header(index))?.pop().map(|link| link.name))
+}
+
+/// The index of the device with this MAC address.
+pub(crate) fn with_mac(mac: [u8; 6]) -> io::Result<u32> {
+    let all = query(NLM_F_DUMP, &header(0))?;
+    Ok(all.iter().find(|link| link.mac == Some(mac)).ok_or(Errno::NODEV)?.index)
+}
+
+/// Lets packets that NAT translates from and to loopback addresses use the device.
+pub(crate) fn route_loopback(index: u32) -> io::Result<()> {
+    let settings = attrs().nest(IFLA_INET_CONF, attrs().u32(IPV4_DEVCONF_ROUTE_LOCALNET, 1));
+    change(&header(index).nest(IFLA_AF_SPEC, attrs().nest(AF_INET.into(), settings)))
 }
 
 /// The ports of the bridge.
@@ -160,8 +176,15 @@ pub(crate) fn configure_bridge(index: u32) -> io::Result<()> {
 
 /// Isolates a container's port, and stores its binding as the alias. A bound port is never bound
 /// again, so a container gains nothing by changing its MAC address. Returns that address.
-pub(crate) fn bind(address: Ipv4Addr, mac: &str) -> io::Result<[u8; 6]> {
-    let alias = format!("{address} {mac}");
+pub(crate) fn bind(
+    address: Ipv4Addr,
+    mac: &str,
+    process: Option<ContainerProcess>,
+) -> io::Result<[u8; 6]> {
+    let mut alias = format!("{address} {mac}");
+    if let Some(ContainerProcess { pid, redirects_dns }) = process {
+        alias += &format!(" {pid}{}", if redirects_dns { " dns" } else { "" });
+    }
     let bytes = parse_mac(mac).ok_or(io::ErrorKind::InvalidInput)?;
     let ports = ports()?;
     let has_mac = |port: &&Link| {
@@ -171,9 +194,10 @@ pub(crate) fn bind(address: Ipv4Addr, mac: &str) -> io::Result<[u8; 6]> {
         })
     };
     let found: Vec<_> = ports.iter().filter(|port| port.alias.is_empty()).filter(has_mac).collect();
-    let port = match found[..] {
-        [port] => port,
-        [] if ports.iter().any(|port| port.alias == alias) => return Ok(bytes),
+    let is_bound =
+        |port: &&Link| port.binding().is_some_and(|old| (old.address, old.mac) == (address, bytes));
+    let port = match (&found[..], ports.iter().find(is_bound)) {
+        (&[port], _) | ([], Some(port)) => port,
         _ => return Err(io::Error::other(format!("{} ports of {BRIDGE} have {mac}", found.len()))),
     };
     let isolated = attrs().nest(IFLA_INFO_SLAVE_DATA, attrs().bytes(IFLA_BRPORT_ISOLATED, &[1]));

@@ -2,6 +2,7 @@
 //! comments name them in order.
 
 use std::io;
+use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use rustix::io::Errno;
@@ -28,6 +29,18 @@ const NFTA_LIST_ELEM: u16 = 1;
 /// `NFT_REG32_00`.
 const REGISTER: u32 = 8;
 const NFT_META_MARK: u32 = 3;
+const NFT_SET_MAP: u32 = 8;
+const NFT_NG_RANDOM: u32 = 1;
+const TYPE_MARK: u32 = 19;
+pub(crate) const TYPE_ADDRESS: u32 = 7;
+const ICMP_PORT_UNREACHABLE: u8 = 3;
+
+/// The address of a packet that NAT changes.
+#[derive(Clone, Copy)]
+pub(crate) enum Nat {
+    Source = 0,
+    Destination = 1,
+}
 
 /// A value of a packet.
 #[derive(Clone, Copy)]
@@ -110,6 +123,34 @@ impl Rule {
             .push("meta", attrs().be32(2, NFT_META_MARK).be32(3, REGISTER))
     }
 
+    /// Loads an address for [`Self::nat`].
+    pub(crate) fn address(self, address: Ipv4Addr) -> Self {
+        self.push("immediate", attrs().be32(1, REGISTER).nest(2, data(&address.octets())))
+    }
+
+    /// Loads any of `count` addresses of a map, from the one with the number `first` on.
+    pub(crate) fn random_address(self, map: &str, first: u32, count: u32) -> Self {
+        // DREG, MODULUS, TYPE, OFFSET
+        let number = attrs().be32(1, REGISTER).be32(2, count).be32(3, NFT_NG_RANDOM).be32(4, first);
+        // SET, SREG, DREG
+        self.push("numgen", number)
+            .push("lookup", attrs().text(1, map).be32(2, REGISTER).be32(3, REGISTER))
+    }
+
+    pub(crate) fn nat(self, which: Nat) -> Self {
+        // TYPE, FAMILY, REG_ADDR_MIN
+        self.push(
+            "nat",
+            attrs().be32(1, which as u32).be32(2, NFPROTO_IPV4.into()).be32(3, REGISTER),
+        )
+    }
+
+    /// With a reset of TCP, or else by ICMP.
+    pub(crate) fn reject(self, resets: bool) -> Self {
+        // TYPE, ICMP_CODE
+        self.push("reject", attrs().be32(1, resets.into()).bytes(2, &[ICMP_PORT_UNREACHABLE]))
+    }
+
     fn verdict(self, verdict: Payload) -> Self {
         // DREG, DATA with VERDICT
         self.push("immediate", attrs().be32(1, 0).nest(2, attrs().nest(2, verdict)))
@@ -121,6 +162,10 @@ impl Rule {
 
     pub(crate) fn deny(self) -> Self {
         self.verdict(attrs().be32(1, 0))
+    }
+
+    pub(crate) fn jump(self, chain: &str) -> Self {
+        self.verdict(attrs().be32(1, (-3_i32).cast_unsigned()).text(2, chain))
     }
 
     pub(crate) fn goto(self, chain: &str) -> Self {
@@ -168,21 +213,48 @@ impl Transaction {
             set = set.bytes(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat());
         }
         self.messages.extend(set.message(NFT_MSG_NEWSET, NLM_F_CREATE));
-        for chunk in keys.chunks(1024 * key_len) {
-            let list = chunk
-                .chunks(key_len)
-                .fold(attrs(), |list, key| list.nest(NFTA_LIST_ELEM, attrs().nest(1, data(key))));
-            self.messages
-                .extend(named.clone().nest(3, list).message(NFT_MSG_NEWSETELEM, NLM_F_CREATE));
+        self.elements(name, keys.chunks(key_len).map(|key| attrs().nest(1, data(key))));
+    }
+
+    /// A map from the numbers 0, 1, … to addresses.
+    pub(crate) fn address_map(&mut self, name: &str, addresses: &[Ipv4Addr]) {
+        self.sets += 1;
+        // FLAGS, KEY_TYPE, KEY_LEN, DATA_TYPE, DATA_LEN, ID
+        let map = header(self.family).text(2, name).be32(3, NFT_SET_MAP).be32(4, TYPE_MARK);
+        let map = map.be32(5, 4).be32(6, TYPE_ADDRESS).be32(7, 4).be32(10, self.sets);
+        self.messages.extend(map.message(NFT_MSG_NEWSET, NLM_F_CREATE));
+        let element = |(number, address): (u32, &Ipv4Addr)| {
+            attrs().nest(1, data(&number.to_ne_bytes())).nest(2, data(&address.octets()))
+        };
+        self.elements(name, (0..).zip(addresses).map(element));
+    }
+
+    fn elements(&mut self, set: &str, all: impl Iterator<Item = Payload>) {
+        let mut all = all.peekable();
+        while all.peek().is_some() {
+            let list =
+                all.by_ref().take(1024).fold(attrs(), |to, one| to.nest(NFTA_LIST_ELEM, one));
+            let elements = header(self.family).text(2, set).nest(3, list);
+            self.messages.extend(elements.message(NFT_MSG_NEWSETELEM, NLM_F_CREATE));
         }
     }
 
     /// `hook` has the number and priority of a base chain.
     pub(crate) fn chain(&mut self, name: &str, hook: Option<(u32, i32)>, rules: Vec<Rule>) {
+        self.typed_chain(name, "filter", hook, rules);
+    }
+
+    pub(crate) fn typed_chain(
+        &mut self,
+        name: &str,
+        kind: &str,
+        hook: Option<(u32, i32)>,
+        rules: Vec<Rule>,
+    ) {
         let mut chain = header(self.family).text(3, name);
         if let Some((hook, priority)) = hook {
             let hook = attrs().be32(1, hook).be32(2, priority.cast_unsigned());
-            chain = chain.nest(4, hook).text(7, "filter");
+            chain = chain.nest(4, hook).text(7, kind);
         }
         self.messages.extend(chain.message(NFT_MSG_NEWCHAIN, NLM_F_CREATE));
         self.rules += rules.len();

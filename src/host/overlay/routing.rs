@@ -34,8 +34,10 @@ const FRA_FWMARK: u16 = 10;
 const FRA_FWMASK: u16 = 16;
 const FRA_PROTOCOL: u16 = 21;
 const RT_TABLE_MAIN: u8 = 254;
+const RT_TABLE_LOCAL: u8 = 255;
 const RT_SCOPE_LINK: u8 = 253;
 const RTN_UNICAST: u8 = 1;
+const RTN_BROADCAST: u8 = 3;
 const RTN_UNREACHABLE: u8 = 7;
 const FR_ACT_TO_TBL: u8 = 1;
 const FR_ACT_BLACKHOLE: u8 = 6;
@@ -85,7 +87,18 @@ pub(crate) fn install(config: &Config, tunnel: u32, bridge: Option<u32>) -> io::
         let request = header(to, [RT_TABLE_MAIN, PROTOCOL, RT_SCOPE_LINK, RTN_UNICAST]);
         add(request.u32(RTA_OIF, device).bytes(RTA_PREFSRC, &own.octets()))?;
     }
+    // These two may be addresses of probes.
+    for address in [range.network(), range.broadcast()] {
+        let request = header(address.into(), [RT_TABLE_LOCAL, 0, RT_SCOPE_LINK, RTN_BROADCAST]);
+        ignore(Errno::SRCH, route(RTM_DELROUTE, 0, &request))?;
+    }
     Ok(())
+}
+
+/// Sends all packets for `to` through the device, without a gateway.
+pub(crate) fn add_link_route(to: Ipv4Net, device: u32) -> io::Result<()> {
+    let request = header(to, [RT_TABLE_MAIN, PROTOCOL, RT_SCOPE_LINK, RTN_UNICAST]);
+    route(RTM_NEWROUTE, NLM_F_CREATE, &request.u32(RTA_OIF, device)).map(drop)
 }
 
 /// Whether an earlier process has left its routes for this range.

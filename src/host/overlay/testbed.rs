@@ -1,10 +1,8 @@
 //! Two hosts in anonymous network namespaces, for `orch bench network` and tests. Changes nothing
 //! in the caller's namespace.
 
-use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
-use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
@@ -12,57 +10,16 @@ use std::thread;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
 
 use crate::host::Overlay;
-use crate::links::{self, IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_MTU};
+use crate::links::{self, IFLA_ADDRESS, IFLA_MASTER, IFLA_MTU};
+pub use crate::namespace::Namespace;
 use crate::netlink::attrs;
 use crate::routing::add_address;
 use crate::types::{BRIDGE, Backend, Config, MTU, Peer, PrivateKey, Topology, node_address};
 
-const IFLA_NET_NS_FD: u16 = 28;
-const IFLA_INFO_DATA: u16 = 2;
-const VETH_INFO_PEER: u16 = 1;
 pub(crate) const RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 80, 0, 0), 16);
 const PORT: u16 = 7402;
-
-/// A network namespace, which ends with its last user.
-pub struct Namespace(File);
-
-fn on_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-    thread::scope(|scope| scope.spawn(work).join())
-        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-}
-
-impl Namespace {
-    fn new() -> io::Result<Self> {
-        on_thread(|| {
-            #[expect(deprecated, reason = "only unsharing the file table is unsound")]
-            rustix::thread::unshare(UnshareFlags::NEWNET)?;
-            links::change(&links::up(links::index("lo")?))?;
-            File::open("/proc/thread-self/ns/net").map(Self)
-        })
-    }
-
-    /// Runs `work` inside. Its sockets, threads and processes stay there.
-    pub fn enter<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        on_thread(|| {
-            move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?;
-            work()
-        })
-    }
-
-    /// Creates a veth from the thread's namespace to `eth0` of this one.
-    fn connect(&self, name: &str, mac: [u8; 6]) -> io::Result<()> {
-        let peer = links::header(0).text(IFLA_IFNAME, "eth0").bytes(IFLA_ADDRESS, &mac);
-        let peer = peer.u32(IFLA_NET_NS_FD, self.0.as_raw_fd().cast_unsigned());
-        links::create(
-            name,
-            "veth",
-            attrs().nest(IFLA_INFO_DATA, attrs().nest(VETH_INFO_PEER, peer)),
-        )
-    }
-}
 
 fn bring_up(name: &str, address: Ipv4Addr, mtu: u32) -> io::Result<()> {
     let index = links::index(name)?;
@@ -128,7 +85,7 @@ impl TestHost {
     pub fn container(&self, overlay: &Overlay, number: u8) -> io::Result<Namespace> {
         let container = self.unbound_container(number)?;
         let mac = format!("02:00:00:00:01:{number:02x}");
-        self.namespace.enter(|| overlay.attach(self.replica(number), &mac))?;
+        self.namespace.enter(|| overlay.attach(self.replica(number), &mac, None))?;
         Ok(container)
     }
 

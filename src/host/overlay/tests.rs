@@ -1,6 +1,8 @@
 //! The data path between two hosts in network namespaces, with `FORWARD DROP` and a strict
 //! `rp_filter`. They need root, `ip` and `iptables`, and use the kernel's WireGuard if it exists.
 
+mod services;
+
 use std::cell::RefCell;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
@@ -54,8 +56,8 @@ fn topology(hosts: &[TestHost; 2]) -> Topology {
     Topology {
         peers: hosts.iter().map(TestHost::peer).collect(),
         networks: vec![
-            Network { members: all(&[2, 3, 6]), callers: all(&[4]) },
-            Network { members: all(&[5]), callers: all(&[1]) },
+            Network { members: all(&[2, 3, 6]), callers: all(&[4]), ..Network::default() },
+            Network { members: all(&[5]), callers: all(&[1]), ..Network::default() },
         ],
     }
 }
@@ -89,7 +91,7 @@ impl Cluster {
     }
 
     fn check(&self) -> PathCheck {
-        self.on(0, |overlay| overlay.check(self.hosts[1].config.block))
+        self.on(0, |overlay| overlay.check(self.hosts[1].config.block, true))
     }
 }
 
@@ -168,7 +170,7 @@ fn a_container_has_only_the_address_that_it_is_bound_to() {
     let new = (&c.hosts[0].unbound_container(6).unwrap(), c.hosts[0].replica(6));
     sh(new.0, neighbour);
     assert!(is_closed(new, c.at(0, 3)));
-    c.on(0, |overlay| overlay.attach(new.1, "02:00:00:00:01:06"));
+    c.on(0, |overlay| overlay.attach(new.1, "02:00:00:00:01:06", None));
     connect(new, c.at(0, 3));
 }
 
@@ -181,7 +183,7 @@ fn a_query_from_before_the_binding_needs_no_retry() {
     sh(new.0, "ip ntable change name arp_cache dev eth0 retrans 600000");
     let client = socket(new);
     assert!(is_dropped(&client, &server));
-    c.on(0, |overlay| overlay.attach(new.1, "02:00:00:00:01:06"));
+    c.on(0, |overlay| overlay.attach(new.1, "02:00:00:00:01:06", None));
     server.set_read_timeout(Some(TIMEOUT)).unwrap();
     server.recv(&mut [0; 10]).unwrap();
 }
@@ -325,7 +327,8 @@ fn conflicts_are_reported_and_removal_leaves_nothing() {
     let before = state();
     let overlay = retry(|| host.start(&topology));
     assert!(refusal().contains("another agent"));
-    let check = |n: usize| host.namespace.enter(|| overlay.check(topology.peers[n].block)).unwrap();
+    let check =
+        |n: usize| host.namespace.enter(|| overlay.check(topology.peers[n].block, false)).unwrap();
     assert_eq!([check(0), check(1)], [PathCheck::NoHandshake, PathCheck::UnknownPeer]);
     drop(overlay);
     retry(|| host.namespace.enter(remove));

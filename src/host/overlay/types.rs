@@ -1,6 +1,6 @@
 //! The settings, topology and status of a node's data path.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use std::{fmt, io};
@@ -11,6 +11,8 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 
 /// The containers' bridge, which the engine creates.
 pub const BRIDGE: &str = "orchnet-br";
+/// The bridge through which they reach the outside.
+pub const OUTSIDE_BRIDGE: &str = "orch-outside";
 pub(crate) const TUNNEL: &str = "orchnet-wg";
 /// The MTU of containers, and the tunnel's largest.
 pub const MTU: u32 = 1420;
@@ -107,6 +109,25 @@ pub struct Network {
     /// They open connections to members: allowed replicas, and the `node_address` of proxies. A
     /// node always reaches its own containers.
     pub callers: BTreeSet<Ipv4Addr>,
+    pub services: Services,
+}
+
+/// Service addresses, each with the members that it leads to.
+pub(crate) type Services = BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>;
+
+/// The way into a container's network namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ContainerProcess {
+    pub pid: u32,
+    /// Whether its queries for the engine's DNS server go to the node's instead.
+    pub redirects_dns: bool,
+}
+
+/// What does not work for containers within one host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HostFault {
+    Forwarding,
+    Dns,
 }
 
 /// The state of the tunnel.
@@ -140,4 +161,8 @@ pub enum PathCheck {
     NoReply,
     /// The path drops packets that have more than `largest` bytes inside the tunnel.
     LargePacketsLost { largest: u32, mtu: u32 },
+    /// The tunnel works, but this host does not forward its containers' packets.
+    NotForwardedHere,
+    /// The tunnel works, but the peer does not forward packets to its containers.
+    NotForwardedThere,
 }

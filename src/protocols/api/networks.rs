@@ -16,7 +16,9 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
 use crate::model::cluster_network::topology::PathResult;
-use crate::model::cluster_network::{AddressBlock, COLLISION_ATTRIBUTE, NetworkId};
+use crate::model::cluster_network::{
+    AddressBlock, COLLISION_ATTRIBUTE, EndpointMode, NetworkId, UNREACHABLE_ATTRIBUTE,
+};
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
 use crate::rpc::v1::session_frame::Frame;
@@ -24,7 +26,9 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{NetworkCheckRequest, SessionRequest};
 use crate::server::networks::{NetworkCatalog, NetworkLayout};
 use crate::view::Page;
-use crate::view::network::{NetworkMemberRow, NetworkRow, PathRow, TunnelList, TunnelRow};
+use crate::view::network::{
+    NetworkMemberRow, NetworkRow, NetworkServiceRow, PathRow, TunnelList, TunnelRow,
+};
 use crate::view::query::{ProjectRead, Read};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -40,6 +44,14 @@ fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayo
         let node = state.alloc(member.alloc).map(|one| one.node.to_string()).unwrap_or_default();
         if !contents.peers.contains_key(&AddressBlock::of(*address)) {
             warnings.insert(format!("node {node} has no tunnel yet"));
+        }
+        let mode = state.job(&member.job).and_then(|job| job.spec().endpoint_mode);
+        if mode == Some(EndpointMode::Vip) && !state.networks().services().contains_key(&member.job)
+        {
+            warnings.insert(format!(
+                "{} has no service address; the last quarter of --network-range may be full",
+                member.job.name
+            ));
         }
         if member.exposed && !has_proxy {
             warnings.insert(format!(
@@ -57,6 +69,18 @@ fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayo
             ready: member.ready,
         });
     }
+    for peer in contents.peers.values().filter(|peer| !peer.probe && !contents.services.is_empty())
+    {
+        warnings.insert(format!(
+            "members on {} get no service addresses; upgrade its agent, and run it as root",
+            peer.node
+        ));
+    }
+    let services = contents.services.iter().map(|(address, service)| NetworkServiceRow {
+        job: service.job.name.to_string(),
+        address: address.to_string(),
+        names: service.names.clone(),
+    });
     let present: BTreeSet<_> = contents.members.values().map(|member| &member.job).collect();
     for job in layout.allow.iter().filter(|job| !present.contains(job)) {
         warnings.insert(format!(
@@ -67,6 +91,7 @@ fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayo
         project: id.project.to_string(),
         name: id.name.to_string(),
         members,
+        services: services.collect(),
         allow: layout.allow.iter().map(|job| format!("{}/{}", job.project, job.name)).collect(),
         warnings: warnings.into_iter().collect(),
     }
@@ -101,6 +126,8 @@ fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
         (node.state != NodeState::Ready).then(|| node.state.as_str()),
         node.network_support().err(),
         (host.is_some() && tunnel.is_none()).then_some("no valid key announced"),
+        node.network_fault(),
+        node.attributes.get(UNREACHABLE_ATTRIBUTE).map(String::as_str),
         state.networks().shortage(&node.name),
         node.attributes.get(COLLISION_ATTRIBUTE).map(String::as_str),
     ];

@@ -39,7 +39,7 @@ fn feed_topology(data: &[u8]) {
         assert!(range.blocks().len() >= 4, "{range}");
     }
     if !orch::rpc::unpack(data).is_ok_and(|delta| topology.apply(delta)) {
-        assert_eq!(topology.resolve([10, 192, 0, 2].into(), &text), None);
+        assert_eq!(topology.resolve([10, 192, 0, 2].into(), &text, true), None);
     }
 }
 

@@ -125,8 +125,11 @@ set_address() {
   at "$1" sh -ec "ip -4 address flush dev wire; ip address add $2/24 dev wire; ip route add default via $SERVER"
 }
 
+# On n1, only the kernel forwards published ports.
 start_engine() {
-  spawn "$1" engine dockerd --data-root "$HOSTS_DIR/$1-engine" --config-file "$HOSTS_DIR/engine.json"
+  local flags=()
+  [ "$1" != n1 ] || flags=(--userland-proxy=false)
+  spawn "$1" engine dockerd --data-root "$HOSTS_DIR/$1-engine" "${flags[@]}"
   engines[$1]=$!
 }
 
@@ -166,7 +169,6 @@ start_cluster() {
   mount --bind resolv.conf /etc/resolv.conf
   mount -t tmpfs run /run
   [ ! -d /etc/docker ] || mount -t tmpfs docker /etc/docker
-  echo '{}' >engine.json
   ip link set lo up
   ip link add switch address 02:00:00:00:00:01 up type bridge
   ip address add $SERVER/24 dev switch

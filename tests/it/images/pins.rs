@@ -109,6 +109,28 @@ fn a_digest_is_pulled_again_and_only_unused_images_of_the_agent_are_removed() {
 }
 
 #[test]
+fn an_image_that_somebody_else_has_pulled_is_pinned_by_its_digest() {
+    let registry = Registry::start();
+    let image = BuiltImage::new(registry.image(), "SIGKILL");
+    let id = image.build(&["ENV CODE=pulled"]);
+    registry.push();
+    let mut cluster = Cluster::start(1);
+    cluster.agent("n1", &["--runtime", "docker", "--docker-config", &registry.login()]);
+    let text = format!("job: web\nreplicas: 1\nimage: {}\nnetwork_mode: none\n", image.name);
+    cluster.run(&format!("{text}update: {{ min_healthy: 0s }}\n")).ok();
+    // A node that lacks the image gets it by its digest, whatever the name stands for by then.
+    let old = container(&cluster, "web")["Id"].as_str().unwrap().to_owned();
+    image.build(&["ENV CODE=later"]);
+    registry.push();
+    cluster.orch(&["scale", "web=0"]).ok();
+    docker(&["rm", "--force", &old]).unwrap();
+    let _ = docker(&["rmi", "--force", "--no-prune", &id]);
+    assert!(docker(&["image", "inspect", &id]).is_err());
+    cluster.orch(&["scale", "web=1"]).ok();
+    assert_eq!(container(&cluster, "web")["Image"], id);
+}
+
+#[test]
 fn a_changed_secret_shows_in_the_plan_and_a_revert_says_that_it_can_not_help() {
     let cluster = Cluster::single("docker");
     let secret = cluster.path().join("value");

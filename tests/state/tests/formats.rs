@@ -145,7 +145,12 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::SetNodeFault { node: name(), fault: Some("full".into()) },
         NotificationChange::RecordPartial(receiver, 1, Vec::new(), "550".into()).into(),
     ];
-    changes.map(Command::from).into_iter().chain(others).collect()
+    changes
+        .map(Command::from)
+        .into_iter()
+        .chain(others)
+        .chain(super::networks::later_changes(1, 2))
+        .collect()
 }
 
 #[test]

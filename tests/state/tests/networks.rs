@@ -6,12 +6,12 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, register, run};
-use crate::format::THIRD;
+use crate::format::{FOURTH, THIRD};
 use crate::jobfile::{self, Format};
 use crate::limits::NODE_ADDRESSES_MAX;
 use crate::model::cluster_network::Tunnel;
 use crate::model::job::JobSpec;
-use crate::model::name::{AllocId, NodeName};
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::networks::{AnnouncedTunnel, NetworkChange, NetworkEdit};
 use crate::testing;
 use crate::{Adoption, Command, State, snapshot};
@@ -39,8 +39,21 @@ pub(super) fn changes(number: u8, key: u8) -> Vec<Command> {
     all.map(|edit| Command::from(NetworkChange(vec![edit]))).into()
 }
 
+/// Gives a job an address in that range, releases it, and drops a key.
+pub(super) fn later_changes(number: u8, last: u8) -> Vec<Command> {
+    let job: JobId = format!("j{number}").parse().unwrap();
+    let all = [
+        NetworkEdit::AssignService(job.clone(), [10, 5, 3, last].into()),
+        NetworkEdit::ReleaseService(job),
+        NetworkEdit::DropTunnel(node(number)),
+    ];
+    all.map(|edit| Command::from(NetworkChange(vec![edit]))).into()
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
-    (0..4_u8, 0..3_u8, 0..5_usize).prop_map(|(node, key, which)| changes(node, key).remove(which))
+    (0..4_u8, 0..3_u8, 0..8_usize).prop_map(|(node, key, which)| {
+        [changes(node, key), later_changes(node, key + 1)].concat().remove(which)
+    })
 }
 
 fn with_nodes(count: u8) -> State {
@@ -91,4 +104,27 @@ fn a_restore_keeps_newer_keys_and_leases() {
     testing::lease(&mut state, &member(), &node(2), AllocId(9));
     testing::merge_tables(&mut read, &state, false);
     assert!(read.networks().hosts().iter().eq(state.networks().hosts()));
+}
+
+#[test]
+fn services_share_no_block_with_a_node_and_keep_their_addresses_in_a_restore() {
+    let assign = |job, last| later_changes(job, last).remove(0);
+    let services = |state: &State| {
+        Vec::from_iter(state.networks().services().values().map(|at| at.octets()[3]))
+    };
+    let (mut full, mut state) = (with_nodes(4), with_nodes(3));
+    for state in [&mut full, &mut state] {
+        run(
+            state,
+            [Command::RaiseFormat { format: FOURTH }, assign(1, 7), assign(2, 7), assign(3, 9)],
+        );
+    }
+    assert_eq!((services(&full), services(&state)), (vec![], vec![7, 9]));
+    assert!(state.networks().shortage(&node(4)).is_some());
+    let mut read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+    run(&mut state, [1, 3].map(|job| later_changes(job, 0).remove(1)));
+    assert_eq!(state.networks().shortage(&node(4)), None);
+    run(&mut state, [assign(1, 8)]);
+    testing::merge_tables(&mut read, &state, false);
+    assert_eq!(services(&read), [8, 9]);
 }

@@ -2287,8 +2287,19 @@ export interface components {
             name: string;
             /** @description The owning project. */
             project: string;
+            /** @description The jobs with a service address. */
+            services?: components["schemas"]["NetworkServiceRow"][];
             /** @description What needs attention. */
             warnings: string[];
+        };
+        /** @description An address that stays, and leads to the ready replicas of a job. */
+        NetworkServiceRow: {
+            /** @description The address. */
+            address: string;
+            /** @description The job's name. */
+            job: string;
+            /** @description The names that resolve to it. */
+            names: string[];
         };
         /** @description A message to publish. */
         NewMessage: {
@@ -2985,6 +2996,8 @@ export interface components {
                 name: string;
                 /** @description The owning project. */
                 project: string;
+                /** @description The jobs with a service address. */
+                services?: components["schemas"]["NetworkServiceRow"][];
                 /** @description What needs attention. */
                 warnings: string[];
             }[];
@@ -3051,7 +3064,7 @@ export interface components {
                  * @description The round trip in microseconds, if the path works.
                  */
                 round_trip_micros?: number | null;
-                /** @description Its peer; none if the test could not run. */
+                /** @description Its peer, or itself for a fault within its host; none if the test could not run. */
                 to?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3879,7 +3892,7 @@ export interface components {
              * @description The round trip in microseconds, if the path works.
              */
             round_trip_micros?: number | null;
-            /** @description Its peer; none if the test could not run. */
+            /** @description Its peer, or itself for a fault within its host; none if the test could not run. */
             to?: string | null;
         };
         /** @description The image that an image name resolved to in a version. */

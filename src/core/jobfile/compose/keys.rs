@@ -143,7 +143,7 @@ pub const DEPLOY: &[ComposeKey] = &[
         "placement",
         "node.labels.KEY is the node's attribute KEY; a manager is any node without role=worker",
     ),
-    none("endpoint_mode", "a name always resolves to all replicas"),
+    same("endpoint_mode", "with spread; the default is vip for one replica, and dnsrr for more"),
     none("rollback_config", "orch goes back as update_config says"),
 ];
 

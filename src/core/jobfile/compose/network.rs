@@ -169,7 +169,7 @@ pub(super) fn write(
     if whole.name_of(name) != *name {
         also.insert((*name).to_owned());
     }
-    let mut networks = MapBuilder::at(service.at);
+    let (mut networks, mut has_cluster) = (MapBuilder::at(service.at), false);
     let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
     for Entry { key, at, value } in joined {
         if report.spend(at, &format!("services.{name}.networks"), repeated).is_none() {
@@ -188,6 +188,7 @@ pub(super) fn write(
         }
         let is_cluster = whole.spread && !network.has("external");
         if is_cluster {
+            has_cluster = true;
             network.text("scope", at, "cluster");
             // An alias alone would not do: some programs name their data after the host.
             if let Some(item) = fields.get("hostname").filter(|_| job.has("hostname")) {
@@ -224,6 +225,14 @@ pub(super) fn write(
         }
         let renamed = whole.network_names.get(&key).cloned();
         networks.put(&renamed.unwrap_or_else(|| normalize_name(&key)), network.node());
+    }
+    if let Some(node) = service.get("deploy").and_then(|deploy| deploy.get("endpoint_mode")) {
+        // Release 0.3.0 accepted any value.
+        if has_cluster && matches!(node.as_str(), Some("vip" | "dnsrr")) {
+            job.put("endpoint_mode", node.clone());
+        } else {
+            notes.add(name, "endpoint_mode has an effect only as vip or dnsrr, and with spread");
+        }
     }
     if !networks.is_empty() {
         job.put("networks", networks.node());

@@ -33,6 +33,7 @@ pub(super) fn read(
     let mut boolean = |key| fields.get(key).and_then(|item| item.boolean(report));
     let mut rules = RouteRules {
         strip_prefix: boolean("strip_prefix") == Some(true),
+        prefix_redirects: boolean("prefix_redirects") == Some(true),
         insecure: boolean("insecure") == Some(true),
         compress: boolean("compress") == Some(true),
         access_log: boolean("access_log") == Some(true),
@@ -92,6 +93,11 @@ fn check_combinations(
     let is_wildcard = |host: &HostPattern| host.domain().is_some();
     let has_path = exposed.paths.iter().any(|path| *path != PathPrefix::default());
     refuse("strip_prefix", rules.strip_prefix && !has_path, "has no path to remove; add path");
+    refuse(
+        "prefix_redirects",
+        rules.prefix_redirects && !rules.strip_prefix,
+        "has no effect without strip_prefix: true; add that",
+    );
     refuse("max_body", rules.max_body == Some(0), "is 0; remove it to allow any size");
     refuse(
         "redirect_from",
@@ -224,5 +230,7 @@ fn basic(item: &Item<'_>, report: &mut Diagnostics) -> Option<RouteAuth> {
     Some(RouteAuth::Basic {
         users,
         realm: fields.get("realm").and_then(|item| header_value(&item, report)),
+        allow_preflight: fields.get("allow_preflight").and_then(|item| item.boolean(report))
+            == Some(true),
     })
 }

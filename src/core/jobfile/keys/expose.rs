@@ -54,6 +54,10 @@ pub(crate) const EXPOSE: &[Key] = &[
         "requests or connections at a time on each proxy, which refuses more [default: 10000]",
     ),
     key("strip_prefix", "HTTP: true removes the path from a request [default: false]"),
+    key(
+        "prefix_redirects",
+        "with strip_prefix: true redirects /app to /app/, and adds the path to Location [default: false]",
+    ),
     key("upstream", "HTTP: what replicas speak: http, https or h2c [default: http]"),
     key("ca", "with https: the PEM text of the replicas' authority [default: the host's]"),
     key("insecure", "with https: true accepts any certificate [default: false]"),
@@ -88,4 +92,5 @@ pub(crate) const BASIC: &[Key] = &[
     key("secret", "the secret with an htpasswd file"),
     key("users", "or its lines, USER:HASH, which all readers of the job can see"),
     key("realm", "the name in the password prompt [default: the job's]"),
+    key("allow_preflight", "true: CORS preflight requests need no password [default: false]"),
 ];

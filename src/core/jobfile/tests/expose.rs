@@ -67,6 +67,7 @@ fn only_canaries_have_a_share_of_the_traffic() {
 fn a_rule_without_its_effect_is_refused() {
     for (rule, message) in [
         ("strip_prefix: true", "strip_prefix: has no path"),
+        ("prefix_redirects: true", "prefix_redirects: has no effect without strip_prefix"),
         ("insecure: true", "insecure: applies to TLS only"),
         ("upstream: https, ca: ca.pem", "ca: is not a PEM certificate"),
         ("allow: []", "allow: is empty"),
@@ -96,7 +97,7 @@ fn a_rule_without_its_effect_is_refused() {
 #[test]
 fn rules_need_format_3_and_are_written_as_they_were_read() {
     for rules in [
-        "strip_prefix: true, compress: true, access_log: true, acme: false, redirect_from: b",
+        "strip_prefix: true, prefix_redirects: true, compress: true, access_log: true, acme: false, redirect_from: b",
         "upstream: https, insecure: true, server_name: b, proxy_protocol: v2",
         "upstream: https, ca: \"-----BEGIN CERTIFICATE-----\\nMIEA\\n-----END CERTIFICATE-----\"",
         "headers: { request: { X-Env: prod, X-Number: 1 }, response: { Server: '' } }",

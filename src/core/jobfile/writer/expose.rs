@@ -46,6 +46,7 @@ fn put_rules(map: &mut Map<String, Value>, rules: &RouteRules) {
     put_unless_empty(&mut headers, "response", json!(rules.response_headers));
     for (key, value) in [
         ("strip_prefix", json!(rules.strip_prefix)),
+        ("prefix_redirects", json!(rules.prefix_redirects)),
         ("upstream", json!((rules.upstream != Upstream::Http).then(|| rules.upstream.as_str()))),
         ("ca", json!(rules.ca)),
         ("insecure", json!(rules.insecure)),
@@ -76,12 +77,13 @@ fn size(bytes: u64) -> Value {
 fn auth(auth: &RouteAuth) -> Value {
     let mut map = Map::new();
     match auth {
-        RouteAuth::Basic { users, realm } => {
+        RouteAuth::Basic { users, realm, allow_preflight } => {
             match users {
                 UserSource::Secret(name) => put(&mut map, "secret", json!(name)),
                 UserSource::Lines(lines) => put(&mut map, "users", json!(lines)),
             }
             put_unless_empty(&mut map, "realm", json!(realm));
+            put_unless_empty(&mut map, "allow_preflight", json!(allow_preflight));
             json!({ "basic": map })
         }
         RouteAuth::Forward { url, headers } => {

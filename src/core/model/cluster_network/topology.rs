@@ -1,12 +1,12 @@
 //! What a node knows of its cluster networks, and the differences that keep it up to date.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AddressBlock, NetworkId, NetworkRange, Tunnel, TunnelKey};
+use super::{AddressBlock, NetworkId, NetworkRange, Tunnel, TunnelKey, host_name};
 use crate::name::{AllocId, JobId, NodeName};
 
 /// An allocation with an address.
@@ -28,6 +28,17 @@ pub struct NetworkMember {
     pub is_caller: bool,
 }
 
+/// A job with a service address, which leads to its ready members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkService {
+    pub job: JobId,
+    /// Those that resolve to the address, in lower case. Without any, it only serves the programs
+    /// that have learned it earlier.
+    pub names: Vec<String>,
+    /// Its replica gets its own address for these names, since it may listen on them.
+    pub is_single: bool,
+}
+
 /// A node on a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkPeer {
@@ -38,6 +49,9 @@ pub struct NetworkPeer {
     /// Whether its host runs a proxy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proxy: bool,
+    /// Whether it answers tests of forwarding.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub probe: bool,
 }
 
 /// One network; the same for all its nodes.
@@ -47,6 +61,7 @@ pub struct NetworkContents {
     pub digest: u64,
     pub members: BTreeMap<Ipv4Addr, Arc<NetworkMember>>,
     pub peers: BTreeMap<AddressBlock, Arc<NetworkPeer>>,
+    pub services: BTreeMap<Ipv4Addr, Arc<NetworkService>>,
 }
 
 /// A change of one network. A row without a value is removed.
@@ -59,6 +74,8 @@ pub struct NetworkDelta {
     pub to: u64,
     pub members: Vec<(Ipv4Addr, Option<Arc<NetworkMember>>)>,
     pub peers: Vec<(AddressBlock, Option<Arc<NetworkPeer>>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<(Ipv4Addr, Option<Arc<NetworkService>>)>,
 }
 
 fn changed_rows<K: Ord + Copy, V: Clone + PartialEq>(
@@ -87,6 +104,7 @@ impl NetworkDelta {
             to: new.digest,
             members: changed_rows(&old.members, &new.members),
             peers: changed_rows(&old.peers, &new.peers),
+            services: changed_rows(&old.services, &new.services),
         }
     }
 
@@ -138,6 +156,7 @@ impl NodeTopology {
             contents.digest = delta.to;
             put_rows(&mut contents.members, delta.members);
             put_rows(&mut contents.peers, delta.peers);
+            put_rows(&mut contents.services, delta.services);
             self.networks.insert(delta.network, Arc::new(contents));
         }
         true
@@ -163,9 +182,33 @@ impl NodeTopology {
         })
     }
 
-    /// The addresses of a name for the allocation at `from`: `db`, an alias, `0.db` or `a17.db`,
-    /// each also followed by `.PROJECT.orch`. None if its networks don't have the name.
-    pub fn resolve(&self, from: Ipv4Addr, name: &str) -> Option<Vec<Ipv4Addr>> {
+    /// The blocks with a ready member, to which traffic goes.
+    pub fn serving_blocks(&self) -> BTreeSet<AddressBlock> {
+        let all = self.networks.values().flat_map(|contents| &contents.members);
+        all.filter(|(_, one)| one.ready).map(|(address, _)| AddressBlock::of(*address)).collect()
+    }
+
+    /// The full name of an address, for the allocation at `from`.
+    pub fn name_of(&self, from: Ipv4Addr, address: Ipv4Addr) -> Option<String> {
+        let mut visible = self.networks.values().filter(|one| one.members.contains_key(&from));
+        visible.find_map(|contents| {
+            if let Some(service) = contents.services.get(&address) {
+                return Some(format!("{}.{}.orch", service.job.name, service.job.project));
+            }
+            let one = contents.members.get(&address).filter(|one| !one.is_caller)?;
+            Some(format!("{}.{}.orch", host_name(&one.job.name, one.alloc), one.job.project))
+        })
+    }
+
+    /// The addresses of a name for the allocation at `from`: `db`, an alias, `0.db`, `a17.db` or
+    /// `db-a17`, each also followed by `.PROJECT.orch`. None if its networks don't have the name.
+    /// `with_services`: whether it can use service addresses.
+    pub fn resolve(
+        &self,
+        from: Ipv4Addr,
+        name: &str,
+        with_services: bool,
+    ) -> Option<Vec<Ipv4Addr>> {
         let (name, project) = match name.strip_suffix(".orch").and_then(|n| n.rsplit_once('.')) {
             Some((name, project)) => (name, Some(project)),
             None => (name, None),
@@ -175,23 +218,40 @@ impl NodeTopology {
                 id.project.as_str() == project.unwrap_or(own.job.project.as_str())
             })
         });
+        let members = || {
+            let all = visible.clone().flat_map(|(_, contents)| &contents.members);
+            all.filter(|(_, one)| !one.is_caller).map(|(address, one)| (*address, &**one))
+        };
         let named = |name: &str| -> BTreeMap<Ipv4Addr, &NetworkMember> {
-            let members = visible.clone().flat_map(|(_, contents)| &contents.members);
-            members
-                .filter(|(_, one)| !one.is_caller)
+            members()
                 .filter(|(_, one)| {
                     one.job.name.as_str() == name || one.aliases.iter().any(|alias| alias == name)
                 })
-                .map(|(address, one)| (*address, &**one))
                 .collect()
         };
+        let mut stable = BTreeMap::new();
+        for (_, contents) in visible.clone().filter(|_| with_services) {
+            for (address, service) in &contents.services {
+                if service.names.iter().any(|known| known == name) {
+                    let is_own = contents.members[&from].job == service.job && service.is_single;
+                    stable.insert(&service.job, if is_own { from } else { *address });
+                }
+            }
+        }
         let mut all = named(name);
         // Swarm's name for the replicas of a service.
         if let Some(service) = name.strip_prefix("tasks.").filter(|_| all.is_empty()) {
             all = named(service);
         }
-        if !all.is_empty() {
-            return Some(all.iter().filter(|(_, one)| one.ready).map(|(at, _)| *at).collect());
+        if !all.is_empty() || !stable.is_empty() {
+            let others = all.iter().filter(|(_, one)| one.ready && !stable.contains_key(&one.job));
+            return Some(others.map(|(at, _)| *at).chain(stable.values().copied()).collect());
+        }
+        if let Some(alloc) = name.rsplit_once('-').and_then(|(_, id)| id.parse::<AllocId>().ok())
+            && let Some((address, one)) = members().find(|(_, one)| one.alloc == alloc)
+            && host_name(&one.job.name, alloc) == name
+        {
+            return Some(vec![address]);
         }
         // Also while it is not ready: replicas of a database find each other to become ready.
         let (replica, name) = name.split_once('.')?;

@@ -409,6 +409,13 @@ pub(super) fn kind_refusal(
     status_refusal(node)
         .or_else(|| project_refusal(state, request.spec, node))
         .or_else(|| requirement_refusal(request.spec, node))
+        .or_else(|| network_fault_refusal(request.spec, node))
+}
+
+/// Not a requirement, since system jobs stop where those are not met.
+fn network_fault_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
+    let why = node.network_fault().filter(|_| spec.cluster_task().is_some())?;
+    Some(NodeRefusal::ClusterNetwork { why: why.to_owned() })
 }
 
 /// Why a node can't take the job, apart from its current use.
@@ -419,6 +426,7 @@ pub(super) fn static_job_refusal(
 ) -> Option<NodeRefusal> {
     status_refusal(node)
         .or_else(|| refusal_when_empty(state, spec, node))
+        .or_else(|| network_fault_refusal(spec, node))
         .or_else(|| spec.cluster_task().and_then(|_| address_refusal(state, node)))
 }
 

@@ -10,8 +10,8 @@ use bollard::models::{
     EndpointIpamConfig, EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest,
 };
 use futures::FutureExt as _;
-use orch_overlay::{BRIDGE, MTU, Overlay, node_address};
-use serde_json::Value;
+use orch_overlay::{BRIDGE, ContainerProcess, MTU, OUTSIDE_BRIDGE, Overlay, node_address};
+use serde_json::{Value, json};
 
 use super::client::Client as Engine;
 use super::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
@@ -53,19 +53,27 @@ impl ClusterMember {
 
     /// Binds the port of a container that was started, unless it has ended already.
     pub(super) async fn attach(&self, engine: &Engine, id: &str) -> Result<(), RuntimeError> {
-        let Some(mac) = running_mac(engine, id).await? else { return Ok(()) };
-        let attached = self.call(move |this| this.overlay.attach(this.address, &mac)).await;
-        if attached.is_err() && running_mac(engine, id).await?.is_none() {
+        let Some(found) = running(engine, id).await? else { return Ok(()) };
+        let networks = &found["NetworkSettings"]["Networks"];
+        let mac = networks[CLUSTER]["MacAddress"].as_str().unwrap_or_default().to_owned();
+        // Without a network of the node, the engine's DNS server has no name of use.
+        let redirects_dns = networks[OUTSIDE].is_object()
+            && found["HostConfig"]["Dns"] == json!([node_address(self.overlay.block())]);
+        let pid = found["State"]["Pid"].as_u64().and_then(|pid| pid.try_into().ok());
+        let process = pid.map(|pid| ContainerProcess { pid, redirects_dns });
+        let attached =
+            self.call(move |this| this.overlay.attach(this.address, &mac, process)).await;
+        if attached.is_err() && running(engine, id).await?.is_none() {
             return Ok(());
         }
         attached
     }
 }
 
-async fn running_mac(engine: &Engine, id: &str) -> Result<Option<String>, RuntimeError> {
+/// The inspection of a container, if it runs.
+async fn running(engine: &Engine, id: &str) -> Result<Option<Value>, RuntimeError> {
     let found: Value = engine.get(&format!("/containers/{id}/json")).await?;
-    let mac = found["NetworkSettings"]["Networks"][CLUSTER]["MacAddress"].as_str();
-    Ok((found["State"]["Running"] == true).then(|| mac.unwrap_or_default().to_owned()))
+    Ok((found["State"]["Running"] == true).then_some(found))
 }
 
 impl Docker {
@@ -135,7 +143,8 @@ fn endpoint(found: &Value) -> Option<(String, Ipv4Addr)> {
 /// Refuses a job's network that would be one of these networks, or use their devices.
 pub(super) fn check_not_reserved(name: &str, shared: &SharedNetwork) -> Result<(), RuntimeError> {
     let device = shared.driver_opts.get(OPTION_BRIDGE).map(String::as_str);
-    let device = device.filter(|device| device.starts_with("orchnet-"));
+    let device =
+        device.filter(|device| device.starts_with("orchnet-") || *device == OUTSIDE_BRIDGE);
     match device.or(matches!(name, CLUSTER | OUTSIDE).then_some(name)) {
         Some(name) => Err(RuntimeError::Failed(format!(
             "the name {name} is reserved for cluster networks; use another one"
@@ -174,8 +183,8 @@ pub(super) async fn prepare(
         // A new network does not inherit the engine's `mtu`.
         let default = engine.get::<Value>("/networks/bridge").await.unwrap_or_default();
         let mtu = default["Options"][OPTION_MTU].as_str().unwrap_or("1500");
-        create(engine, &order.owner, OUTSIDE, &[(OPTION_ICC, "false"), (OPTION_MTU, mtu)], None)
-            .await?;
+        let options = [(OPTION_ICC, "false"), (OPTION_MTU, mtu), (OPTION_BRIDGE, OUTSIDE_BRIDGE)];
+        create(engine, &order.owner, OUTSIDE, &options, None).await?;
         joined.push((OUTSIDE.to_owned(), EndpointSettings::default()));
     }
     Ok(joined)
@@ -215,13 +224,14 @@ async fn create(
     created.map(drop).map_err(|failure| networks::not_created(name, error(failure)))
 }
 
-/// Another MTU is no reason to refuse a network that containers use.
+/// Another MTU, or the outside bridge of release 0.3.0, is no reason to refuse a network in use.
 fn has_settings(found: &Value, options: &[(&str, &str)], subnet: Option<&IpamConfig>) -> bool {
     let has = |key: &str| found["IPAM"]["Config"][0][key].as_str();
-    options.iter().all(|&(key, value)| key == OPTION_MTU || found["Options"][key] == value)
-        && subnet.is_none_or(|wanted| {
-            has("Subnet") == wanted.subnet.as_deref() && has("Gateway") == wanted.gateway.as_deref()
-        })
+    options.iter().all(|&(key, value)| {
+        key == OPTION_MTU || value == OUTSIDE_BRIDGE || found["Options"][key] == value
+    }) && subnet.is_none_or(|wanted| {
+        has("Subnet") == wanted.subnet.as_deref() && has("Gateway") == wanted.gateway.as_deref()
+    })
 }
 
 #[cfg(test)]

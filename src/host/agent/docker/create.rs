@@ -62,7 +62,8 @@ pub(super) async fn start(
     anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
     let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
-    let (joined, turn) = networks.prepare(engine, order, member).await?;
+    let (mut joined, turn) = networks.prepare(engine, order, member).await?;
+    options::move_device_sysctls(engine, body.host_config.get_or_insert_default(), &mut joined);
     let mut joined = joined.into_iter();
     if let Some((network, settings)) = joined.next() {
         let host = body.host_config.get_or_insert_default();
@@ -317,7 +318,7 @@ fn body(
         .map(|(key, value)| (key.clone(), value.clone()))
         .chain(own_labels.into_iter().map(|(key, value)| (key.to_owned(), value)));
     Ok(ContainerCreateBody {
-        hostname: spec.options.hostname.clone(),
+        hostname: order.cluster_host().map(|(name, _)| name).or(spec.options.hostname.clone()),
         image: Some(image.clone()),
         entrypoint: spec.entrypoint.clone(),
         cmd: list(&spec.command),

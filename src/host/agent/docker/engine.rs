@@ -34,8 +34,8 @@ use crate::agent::runtime::{
 use crate::agent::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::model::agent::Config;
-use crate::model::image::Image;
-use crate::model::job::{HealthCheck, TaskSpec};
+use crate::model::image::{Image, with_digest};
+use crate::model::job::{HealthCheck, PullPolicy, TaskSpec};
 use crate::model::time::Timestamp;
 use crate::network::dns::Dns;
 use crate::rpc::v1::{EngineVolume, FileInfo, FoundContainer, RemovableReply, RemovableRequest};
@@ -322,15 +322,26 @@ impl Runtime for Docker {
         adopt::find(&self.engine, mesos_tasks).boxed()
     }
 
-    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> RuntimeFuture<'a, Option<Image>> {
+    fn image<'a>(
+        &'a self,
+        task: &'a TaskSpec,
+        reference: &'a str,
+    ) -> RuntimeFuture<'a, Option<Image>> {
         async move {
+            let Some((name, policy)) = task.image() else { return Ok(None) };
             let mut image = images::inspect(&self.engine, name, reference).await?;
             // In containerd's image store, the digest is the ID, and a local build has one too.
             if let Some(Image { reference: found, .. }) = &mut image
                 && found.digest.as_ref() == Some(&found.id)
-                && !self.pulled.contains(&found.id).await
             {
-                found.digest = None;
+                let pinned = with_digest(name, &found.id);
+                // The origin of an image that is pinned by its ID is known, and never asked for.
+                let may_ask = policy != PullPolicy::Never && reference != found.id;
+                let ask = registry::digest(&self.engine, &self.settings.credentials, task, &pinned);
+                let ask = may_ask.then_some(ask.map(|digest| digest.is_some()));
+                if reference != pinned && !self.pulled.is_from_registry(&found.id, ask).await {
+                    found.digest = None;
+                }
             }
             Ok(image)
         }
@@ -343,7 +354,8 @@ impl Runtime for Docker {
     }
 
     fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {
-        registry::digest(&self.engine, &self.settings.credentials, task).map(Ok).boxed()
+        let name = task.image().map_or("", |(name, _)| name);
+        registry::digest(&self.engine, &self.settings.credentials, task, name).map(Ok).boxed()
     }
 
     fn image_check<'a>(&'a self, handle: &'a str) -> RuntimeFuture<'a, Option<HealthCheck>> {

@@ -6,6 +6,7 @@
 
 mod adopt;
 mod anonymous;
+mod image_store;
 mod images;
 mod inspection;
 mod pulled;

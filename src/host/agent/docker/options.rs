@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use bollard::models::{DeviceMapping, HostConfig, ResourcesUlimits};
 
+use super::client::Client as Engine;
+use super::networks::NetworkAttachment;
 use crate::agent::cgroup;
 use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::RuntimeError;
@@ -69,6 +71,9 @@ pub(super) fn host_config(order: &LaunchSpec, weighs: bool) -> HostConfig {
         soft: Some(limit.soft),
         hard: Some(limit.hard),
     });
+    // The engine's own lines may have the address on the outside network first.
+    let own = order.cluster_host().map(|(name, address)| format!("{name}:{address}"));
+    let extra_hosts: Vec<_> = own.into_iter().chain(options.extra_hosts.iter().cloned()).collect();
     HostConfig {
         cpu_shares: weighs.then(|| amount(cgroup::shares(spec))),
         cpuset_cpus: options.cpuset.clone(),
@@ -98,11 +103,41 @@ pub(super) fn host_config(order: &LaunchSpec, weighs: bool) -> HostConfig {
             None => list(&options.dns_search),
         },
         dns_options: list(order.resolver.as_ref().map_or(&options.dns_opt, |own| &own.options)),
-        extra_hosts: list(&options.extra_hosts),
+        extra_hosts: list(&extra_hosts),
         runtime: options.runtime.clone(),
         pid_mode: options.host_pid.then(|| "host".to_owned()),
         ipc_mode: options.ipc.clone(),
         security_opt: list(&options.security_opt),
         ..HostConfig::default()
     }
+}
+
+/// From API 1.46 on, `net.ipv4.conf.eth0.KEY` and the like are options of the first network, those
+/// of `eth1` of the second, and so on. Newer engines refuse them as sysctls.
+pub(super) fn move_device_sysctls(
+    engine: &Engine,
+    host: &mut HostConfig,
+    joined: &mut Vec<NetworkAttachment>,
+) {
+    let version = engine.client_version();
+    if (version.major_version, version.minor_version) < (1, 46) || host.network_mode.is_some() {
+        return;
+    }
+    let Some(sysctls) = &mut host.sysctls else { return };
+    sysctls.retain(|key, value| {
+        let parts: Vec<&str> = key.splitn(5, '.').collect();
+        let ["net", family, kind, device, name] = parts[..] else { return true };
+        let Some(Ok(number)) = device.strip_prefix("eth").map(str::parse::<usize>) else {
+            return true;
+        };
+        if joined.is_empty() {
+            joined.push(("bridge".to_owned(), Default::default()));
+        }
+        let Some((_, endpoint)) = joined.get_mut(number) else { return true };
+        let options = endpoint.driver_opts.get_or_insert_default();
+        let all = options.entry("com.docker.network.endpoint.sysctls".to_owned()).or_default();
+        let comma = if all.is_empty() { "" } else { "," };
+        *all += &format!("{comma}net.{family}.{kind}.IFNAME.{name}={value}");
+        false
+    });
 }

@@ -3,20 +3,28 @@
 //! Never removes an image that was there before its pull, that has a tag which the agent did not
 //! pull, or that any container uses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
 
 use bollard::query_parameters::RemoveImageOptionsBuilder;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::time::{Instant, timeout};
 
 use super::client::Client as Engine;
 use super::engine::error;
+use super::image_store;
 use super::images::{self, texts};
 use super::records::RecordFile;
 use crate::agent::runtime::RuntimeError;
 use crate::model::image::normalized;
 use crate::rpc::v1::PulledImage;
+
+/// Timeout for asking a registry whether it has an image; a host may reach none.
+const ORIGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it is not asked again for an image that it did not confirm.
+const ORIGIN_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct PullRecord {
@@ -33,17 +41,43 @@ pub(super) struct PulledImages {
     records: RecordFile<PullRecord>,
     /// In percent of the disk.
     threshold: u8,
+    /// When a registry has failed to confirm an image, by ID.
+    unconfirmed: parking_lot::Mutex<BTreeMap<String, Instant>>,
 }
 
 impl PulledImages {
     pub(super) fn open(data_dir: &Path, threshold: u8) -> Self {
         let records = RecordFile::open(data_dir.join("images.json"));
-        Self { records, threshold }
+        Self { records, threshold, unconfirmed: Default::default() }
     }
 
-    /// Whether the image came from a registry.
-    pub(super) async fn contains(&self, id: &str) -> bool {
-        self.records.read(|all| all.iter().any(|record| record.id == id)).await
+    /// Whether the image was pulled, by whomever. The engine does not tell, so `ask` asks the
+    /// registry for its digest.
+    pub(super) async fn is_from_registry(
+        &self,
+        id: &str,
+        ask: Option<impl Future<Output = bool>>,
+    ) -> bool {
+        if self.records.read(|all| all.iter().any(|record| record.id == id)).await {
+            return true;
+        }
+        self.unconfirmed.lock().retain(|_, at| at.elapsed() < ORIGIN_RETRY_DELAY);
+        let Some(ask) = ask.filter(|_| !self.unconfirmed.lock().contains_key(id)) else {
+            return false;
+        };
+        let is_confirmed = timeout(ORIGIN_TIMEOUT, ask).await == Ok(true);
+        if is_confirmed {
+            let record = PullRecord { id: id.to_owned(), names: BTreeSet::new(), is_own: false };
+            let add = |all: &mut Vec<PullRecord>| {
+                if all.iter().all(|known| known.id != id) {
+                    all.push(record);
+                }
+            };
+            self.records.update(add).await;
+        } else {
+            self.unconfirmed.lock().insert(id.to_owned(), Instant::now());
+        }
+        is_confirmed
     }
 
     /// Runs a pull, and records its image.
@@ -118,11 +152,11 @@ impl PulledImages {
         Ok(())
     }
 
-    /// False if the agent can't see the engine's directory.
+    /// False if the agent can't see the directories of images.
     async fn is_too_full(&self, engine: &Engine) -> Result<bool, RuntimeError> {
-        let info: Value = engine.get("/info").await?;
-        let root = Path::new(info["DockerRootDir"].as_str().unwrap_or_default());
-        Ok(rustix::fs::statvfs(root).is_ok_and(|disk| {
+        let directories = image_store::directories(&engine.get("/info").await?).await;
+        let mut disks = directories.iter().filter_map(|path| rustix::fs::statvfs(path).ok());
+        Ok(disks.any(|disk| {
             // As `df` counts: without the blocks that are reserved for root.
             let used = u128::from(disk.f_blocks.saturating_sub(disk.f_bfree));
             used * 100 > (used + u128::from(disk.f_bavail)) * u128::from(self.threshold)

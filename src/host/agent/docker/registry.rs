@@ -35,14 +35,15 @@ fn with_tag(image: &str) -> String {
     if has_tag_or_digest(image) { image.to_owned() } else { format!("{image}:latest") }
 }
 
-/// The digest of the task's image in its registry. None after any error: Podman lacks this call, and
-/// a pull explains the others.
+/// The digest of a name or digest in the registry of the task's image. None after any error: Podman
+/// lacks this call, and a pull explains the others.
 pub(super) async fn digest(
     engine: &Engine,
     own: &NodeCredentials,
     task: &TaskSpec,
+    reference: &str,
 ) -> Option<String> {
-    let (name, credentials) = (with_tag(task.image()?.0), credentials(own, task).await);
+    let (name, credentials) = (with_tag(reference), credentials(own, task).await);
     let found = engine.inspect_registry_image(&name, credentials.unwrap_or_default()).await;
     found.ok()?.descriptor.digest
 }

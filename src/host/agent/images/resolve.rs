@@ -107,7 +107,7 @@ impl<'r> ImageResolver<'r> {
     }
 
     async fn local(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
-        let mut image = self.runtime.image(self.name, reference).await?;
+        let mut image = self.runtime.image(self.task, reference).await?;
         if let Some(image) = image.as_mut().filter(|_| self.policy == PullPolicy::Never) {
             // No other node could pull it.
             image.reference.digest = None;

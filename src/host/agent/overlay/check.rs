@@ -1,15 +1,17 @@
-//! The session that tests the paths to this node's peers.
+//! Tests this host and the paths to its peers, and explains the results.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use orch_overlay::{Overlay, PathCheck};
+use orch_overlay::{BRIDGE, HostFault, Overlay, PathCheck};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use super::handle::DataPath;
+use super::handle::{ClusterNetwork, DataPath};
 use crate::agent::sessions::{AgentSession, SessionFailure};
 use crate::limits::NETWORK_CHECK_MS;
 use crate::model::cluster_network::AddressBlock;
@@ -22,7 +24,7 @@ const CONCURRENT_TESTS: usize = 32;
 static TESTS: Semaphore = Semaphore::const_new(CONCURRENT_TESTS);
 
 /// The round trip, or the likely cause.
-fn explain(check: PathCheck, peer: &NetworkPeer) -> Result<Duration, String> {
+pub(super) fn explain(check: PathCheck, peer: &NetworkPeer) -> Result<Duration, String> {
     let endpoint = SocketAddr::new(peer.host, peer.tunnel.port);
     Err(match check {
         PathCheck::Ok { round_trip, .. } => return Ok(round_trip),
@@ -37,20 +39,49 @@ fn explain(check: PathCheck, peer: &NetworkPeer) -> Result<Duration, String> {
             "packets over {largest} bytes are lost (MTU {mtu}); lower the MTU of the route to {}",
             peer.host
         ),
+        PathCheck::NotForwardedHere => {
+            format!(
+                "its firewall blocks forwarding; allow it from {BRIDGE} to orchnet-wg, and back"
+            )
+        }
+        PathCheck::NotForwardedThere => format!(
+            "the tunnel works, but the firewall of {} blocks forwarding; allow it there from \
+             orchnet-wg to {BRIDGE}, and back",
+            peer.node
+        ),
     })
+}
+
+/// What does not work for containers within this host, with the remedy.
+pub(super) async fn host_fault(
+    network: &ClusterNetwork,
+    overlay: Arc<Overlay>,
+) -> io::Result<Option<String>> {
+    let has_dns = network.has_dns.load(Ordering::Relaxed);
+    let fault = tokio::task::spawn_blocking(move || overlay.check_host(has_dns)).await??;
+    Ok(fault.map(|fault| match fault {
+        HostFault::Forwarding => {
+            format!("its firewall blocks forwarding; allow it from and to {BRIDGE}")
+        }
+        HostFault::Dns => format!(
+            "its members get no DNS answers; allow port 53 from {BRIDGE} in its firewall, and let \
+             no other program listen on port 53 of all addresses"
+        ),
+    }))
 }
 
 async fn test_path(
     overlay: Arc<Overlay>,
     block: AddressBlock,
     peer: NetworkPeer,
+    has_probe: bool,
     deadline: Instant,
 ) -> PathResult {
     let outcome = match timeout_at(deadline, TESTS.acquire()).await {
         Ok(permit) if Instant::now() < deadline => {
             let test = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                overlay.check(block.net())
+                overlay.check(block.net(), has_probe)
             });
             match test.await.unwrap_or_else(|error| Err(error.into())) {
                 Ok(check) => explain(check, &peer),
@@ -74,11 +105,21 @@ impl AgentSession {
             }
         };
         let deadline = Instant::now() + Duration::from_millis(NETWORK_CHECK_MS);
-        let mut tests = Vec::new();
+        let fault = host_fault(&self.network, overlay.clone()).await;
+        let problem = fault.unwrap_or_else(|error| Some(format!("not tested: {error}")));
+        let mut peers =
+            topology.networks.values().filter_map(|one| one.peers.get(&topology.own.block?));
+        let own = peers.next().filter(|_| problem.is_some());
+        let own =
+            own.map(|own| PathResult { to: own.node.clone(), round_trip_micros: None, problem });
+        let (mut tests, serving) = (Vec::new(), topology.serving_blocks());
         for (block, peer) in topology.peers() {
-            tests.push(test_path(overlay.clone(), block, peer.clone(), deadline));
+            // Before its first member runs, a node has no bridge.
+            let has_probe = peer.probe && serving.contains(&block);
+            tests.push(test_path(overlay.clone(), block, peer.clone(), has_probe, deadline));
         }
-        let mut results = futures::stream::iter(tests).buffered(CONCURRENT_TESTS);
+        let paths = futures::stream::iter(tests).buffered(CONCURRENT_TESTS);
+        let mut results = futures::stream::iter(own).chain(paths);
         while let Some(result) = results.next().await {
             let bytes = rpc::pack(&result).map_err(|error| SessionFailure("failed", error.0))?;
             self.send(Frame::Stdout(bytes.into())).await?;

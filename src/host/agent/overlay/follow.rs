@@ -3,6 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use orch_overlay::Backend;
@@ -12,14 +13,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::handle::{ClusterNetwork, DataPath};
-use super::node::{NodeNetwork, NodeParts, set_support};
+use super::monitor;
+use super::node::{NodeNetwork, NodeParts, set_attribute, set_support};
 use super::saved::FILE;
 use crate::agent::link::{LEADER_KEY, reconnect_backoff};
 use crate::env::Env;
 use crate::limits::TOPOLOGY_BYTES_MAX;
 use crate::model::agent::Config;
 use crate::model::cluster_network::topology::{NetworkHello, NodeTopology};
-use crate::model::cluster_network::{PROXY_ATTRIBUTE, Tunnel};
+use crate::model::cluster_network::{PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE};
 use crate::model::node::NodeSpec;
 use crate::model::reason::legacy;
 use crate::net::{KeepAlive, MemberClient};
@@ -41,7 +43,7 @@ pub(crate) struct NetworkFollower {
     env: Env,
     node: Arc<Mutex<NodeNetwork>>,
     handle: ClusterNetwork,
-    spec: watch::Receiver<NodeSpec>,
+    spec: watch::Sender<NodeSpec>,
     tunnel: watch::Receiver<Option<Tunnel>>,
     /// Whether it connects without waiting for a replica.
     is_needed: bool,
@@ -80,10 +82,10 @@ impl NetworkFollower {
             }
         };
         if config.network.proxy {
-            spec.send_modify(|spec| {
-                spec.attributes.insert(PROXY_ATTRIBUTE.to_owned(), "yes".to_owned());
-            });
+            set_attribute(spec, PROXY_ATTRIBUTE, Some("yes"));
         }
+        set_attribute(spec, VIP_ATTRIBUTE, orch_overlay::can_enter_namespaces().then_some("yes"));
+        handle.has_dns.store(dns.is_some(), Ordering::Relaxed);
         let (announce, tunnel) = watch::channel(None);
         let node = NodeNetwork::load(NodeParts {
             settings: config.network,
@@ -97,7 +99,7 @@ impl NetworkFollower {
         });
         let is_needed = config.network.proxy || node.is_used();
         let node = Arc::new(Mutex::new(node));
-        Some(Self { env: env.clone(), node, handle, spec: spec.subscribe(), tunnel, is_needed })
+        Some(Self { env: env.clone(), node, handle, spec: spec.clone(), tunnel, is_needed })
     }
 
     /// Runs until it is dropped.
@@ -106,7 +108,8 @@ impl NetworkFollower {
             if !self.is_needed {
                 self.handle.wanted.notified().await;
             }
-            tokio::join!(self.maintain(), self.watch_routes(), self.follow(servers));
+            let tests = monitor::run(&self.handle, &self.spec, &self.env.clock);
+            tokio::join!(self.maintain(), self.watch_routes(), self.follow(servers), tests);
         };
         tokio::join!(self.watch_range(), take_part);
     }

@@ -37,6 +37,8 @@ pub(crate) struct ClusterNetwork {
     /// A replica needs them.
     pub(super) wanted: Arc<Notify>,
     pub(super) released: Arc<AtomicBool>,
+    /// Whether the agent has a DNS server.
+    pub(super) has_dns: Arc<AtomicBool>,
 }
 
 impl ClusterNetwork {

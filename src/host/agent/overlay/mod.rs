@@ -6,6 +6,7 @@
 mod check;
 mod follow;
 mod handle;
+mod monitor;
 mod node;
 mod saved;
 

@@ -1,6 +1,6 @@
 //! Converges the data path, the saved file and the node's attribute on the last topology. Blocks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ use crate::network::dns::Dns;
 use crate::rpc::{self, v1};
 
 /// How long a node whose data path did not start takes no members.
-const FAILURE_HOLD: Millis = Millis::from_secs(300);
+pub(super) const FAILURE_HOLD: Millis = Millis::from_secs(300);
 
 /// Tells the scheduler whether this node takes members.
 pub(super) fn set_support(
@@ -44,14 +44,14 @@ pub(super) fn set_support(
     });
 }
 
-fn set_collision(spec: &watch::Sender<NodeSpec>, why: Option<&str>) {
+pub(super) fn set_attribute(spec: &watch::Sender<NodeSpec>, name: &str, why: Option<&str>) {
     spec.send_if_modified(|spec| match why {
         Some(why) => {
             let mut value = why.replace(char::is_control, " ");
             value.truncate(value.floor_char_boundary(NODE_TEXT_CHARS_MAX));
-            spec.attributes.insert(COLLISION_ATTRIBUTE.to_owned(), value.clone()) != Some(value)
+            spec.attributes.insert(name.to_owned(), value.clone()) != Some(value)
         }
-        None => spec.attributes.remove(COLLISION_ATTRIBUTE).is_some(),
+        None => spec.attributes.remove(name).is_some(),
     });
 }
 
@@ -68,9 +68,17 @@ fn data_path_topology(topology: &NodeTopology) -> Topology {
         let addresses = |keep: fn(&NetworkMember) -> bool| -> BTreeSet<Ipv4Addr> {
             contents.members.iter().filter(|(_, one)| keep(one)).map(|(at, _)| *at).collect()
         };
+        let mut ready = BTreeMap::<_, BTreeSet<Ipv4Addr>>::new();
+        for (address, one) in contents.members.iter().filter(|(_, one)| one.ready) {
+            ready.entry(&one.job).or_default().insert(*address);
+        }
+        let services = contents.services.iter();
         networks.push(Network {
             members: addresses(|one| !one.is_caller),
             callers: addresses(|one| one.is_caller),
+            services: services
+                .map(|(at, one)| (*at, ready.remove(&one.job).unwrap_or_default()))
+                .collect(),
         });
         let members = addresses(|one| one.exposed);
         if !members.is_empty() {
@@ -78,6 +86,7 @@ fn data_path_topology(topology: &NodeTopology) -> Topology {
             networks.push(Network {
                 members,
                 callers: proxies.map(|(block, _)| block.node_address()).collect(),
+                services: BTreeMap::new(),
             });
         }
     }
@@ -148,7 +157,8 @@ impl NodeNetwork {
         let range = self.topology.as_ref().map(|known| known.own.range).or(range);
         let checked = range.map_or(Ok(()), |range| orch_overlay::check_range(range.net()));
         let why = checked.as_ref().err().map(ToString::to_string);
-        set_collision(&self.parts.spec, why.as_deref().filter(|_| self.overlay.is_some()));
+        let collision = why.as_deref().filter(|_| self.overlay.is_some());
+        set_attribute(&self.parts.spec, COLLISION_ATTRIBUTE, collision);
         if !self.is_used() {
             self.parts.set_problem(why.as_deref());
         } else if self.overlay.is_some() {
@@ -255,6 +265,7 @@ impl NodeNetwork {
         match Overlay::start(config, &data_path_topology(topology)) {
             Ok(overlay) => {
                 parts.set_problem(None);
+                parts.dns.iter().for_each(|dns| dns.set_service_users(overlay.service_users()));
                 (self.is_installed, self.failed, self.keys) = (true, None, Some(keys.clone()));
                 Ok(self.overlay.insert(Arc::new(overlay)).clone())
             }

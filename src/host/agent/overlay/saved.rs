@@ -63,17 +63,24 @@ struct SavedNetworks {
     keys: NodeKeys,
     own: NodeAddressing,
     networks: Vec<NetworkDelta>,
+    /// Release 0.3.0 has dropped the fields that it did not know, and kept their digest.
+    #[serde(default)]
+    is_complete: bool,
 }
 
 pub(super) fn save(file: &Path, keys: &NodeKeys, topology: &NodeTopology) -> io::Result<()> {
     let networks = topology.networks.iter().map(|(id, one)| NetworkDelta::whole(id, one)).collect();
-    let saved = SavedNetworks { keys: keys.clone(), own: topology.own, networks };
+    let saved =
+        SavedNetworks { keys: keys.clone(), own: topology.own, networks, is_complete: true };
     crate::env::disk::replace(file, &rpc::pack(&saved).map_err(io::Error::other)?)
 }
 
 /// None if the file can't be read: the leader sends all again, and publishes a new key.
 pub(super) fn load(file: &Path) -> Option<(NodeKeys, NodeTopology)> {
-    let SavedNetworks { keys, own, networks } = rpc::unpack(&std::fs::read(file).ok()?).ok()?;
+    let SavedNetworks { keys, own, mut networks, is_complete } =
+        rpc::unpack(&std::fs::read(file).ok()?).ok()?;
+    // With a digest that it does not know, the leader sends all again.
+    networks.iter_mut().filter(|_| !is_complete).for_each(|network| network.to = 1);
     let mut topology = NodeTopology { own, ..NodeTopology::default() };
     let is_whole = networks.into_iter().all(|delta| topology.apply(delta));
     is_whole.then_some((keys, topology))

@@ -1,10 +1,10 @@
 //! Answers one DNS query from the copy of all services, or decides to forward it. Pure.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use hickory_proto::op::{Edns, Message, MessageType, Metadata, OpCode, ResponseCode};
-use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
+use hickory_proto::rr::rdata::{A, AAAA, PTR, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable as _, BinEncoder};
 
@@ -56,7 +56,7 @@ pub(super) fn answer_member(
     legacy: &LegacyDomain,
     asked: QueryContext,
     bytes: &[u8],
-    on_network: &dyn Fn(&[String]) -> Option<Vec<Ipv4Addr>>,
+    on_network: &dyn Fn(&[String]) -> Option<Resolution>,
 ) -> QueryOutcome {
     // An answer must never be answered, or two servers talk for ever.
     let is_answer = bytes.get(2).is_none_or(|flags| flags & 0x80 != 0);
@@ -91,15 +91,13 @@ pub(super) fn answer_member(
             let known = services.read();
             let labels = query.name().iter().map(|label| String::from_utf8_lossy(label));
             let labels: Vec<String> = labels.map(|label| label.to_ascii_lowercase()).collect();
-            let members = on_network(&labels);
-            let meaning = match &members {
-                Some(all) => Resolution::Hosts(all.iter().map(ToString::to_string).collect()),
-                None => resolve(&known, legacy, &labels),
-            };
+            let of_member = on_network(&labels);
+            let is_known = of_member.is_some() || known.is_populated();
+            let meaning = of_member.unwrap_or_else(|| resolve(&known, legacy, &labels));
             if meaning == Resolution::Foreign && asked.is_local {
                 return QueryOutcome::Forward;
             }
-            if meaning != Resolution::Foreign && members.is_none() && !known.is_populated() {
+            if meaning != Resolution::Foreign && !is_known {
                 // Not that it does not exist.
                 reply.metadata.response_code = ResponseCode::ServFail;
                 return encode_reply(&reply, size);
@@ -154,7 +152,17 @@ impl RecordWriter<'_> {
                 shuffle(&mut ports, random);
                 self.ports(&ports);
             }
-            Resolution::Ports(_) => {}
+            Resolution::Pointer(name) if wants(RecordType::PTR) => {
+                if let Ok(name) = Name::from_labels(name.split('.').map(str::as_bytes)) {
+                    let data = RData::PTR(PTR(name));
+                    self.reply.add_answer(Record::from_rdata(
+                        self.name.clone(),
+                        DNS_TTL_SECONDS,
+                        data,
+                    ));
+                }
+            }
+            Resolution::Ports(_) | Resolution::Pointer(_) => {}
         }
         self.reply.metadata.authoritative = true;
         if self.reply.answers.is_empty() {

@@ -77,10 +77,7 @@ fn open(address: SocketAddr, is_bridge: bool) -> io::Result<(UdpListener, TcpLis
 fn answer_query(shared: &Shared, from: SocketAddr, tcp: bool, question: &[u8]) -> QueryOutcome {
     let asked =
         QueryContext { tcp, is_local: shared.is_local(from.ip()), random: shared.clock.random() };
-    let on_network = |labels: &[String]| {
-        let (topology, member) = shared.member(from.ip())?;
-        topology.resolve(member, &labels.join("."))
-    };
+    let on_network = |labels: &[String]| shared.resolve_for_member(from.ip(), labels);
     answer_member(&shared.services, &shared.legacy, asked, question, &on_network)
 }
 

@@ -1,10 +1,12 @@
 //! Recognizes the members of cluster networks by their source address, which they can't forge.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio_util::task::AbortOnDropHandle;
 
+use super::names::Resolution;
 use super::{Dns, PORT, Shared, listener, lock};
 use crate::model::agent::DnsListen;
 use crate::model::cluster_network::AddressBlock;
@@ -14,11 +16,18 @@ use crate::model::cluster_network::topology::NodeTopology;
 #[derive(Debug, Default)]
 pub(super) struct NetworkNames {
     topology: Option<Arc<NodeTopology>>,
+    /// The members whose containers can use service addresses.
+    with_services: Arc<Mutex<BTreeSet<Ipv4Addr>>>,
     /// On the node's own address.
     listener: Option<(SocketAddr, AbortOnDropHandle<()>)>,
 }
 
 impl Dns {
+    /// Gives service addresses to the members that are in this set at the time.
+    pub fn set_service_users(&self, members: Arc<Mutex<BTreeSet<Ipv4Addr>>>) {
+        lock(&self.0.members).with_services = members;
+    }
+
     /// Answers members from this topology, at the node's own address on cluster networks.
     pub fn set_topology(&self, topology: Option<Arc<NodeTopology>>) {
         let has_wildcard = matches!(&self.0.choice, DnsListen::At(all)
@@ -43,5 +52,22 @@ impl Shared {
         let IpAddr::V4(from) = from.to_canonical() else { return None };
         let topology = lock(&self.members).topology.clone()?;
         (topology.own.block == Some(AddressBlock::of(from))).then_some((topology, from))
+    }
+
+    /// None unless the query is a member's, for a name or an address of its networks.
+    pub(super) fn resolve_for_member(&self, from: IpAddr, labels: &[String]) -> Option<Resolution> {
+        let (topology, from) = self.member(from)?;
+        if let [d, c, b, a, zone, top] = labels
+            && (zone.as_str(), top.as_str()) == ("in-addr", "arpa")
+        {
+            let address: Ipv4Addr = format!("{a}.{b}.{c}.{d}").parse().ok()?;
+            let name = topology.name_of(from, address);
+            let is_ours = topology.own.range.net().contains(&address);
+            return is_ours.then(|| name.map_or(Resolution::Unknown, Resolution::Pointer));
+        }
+        let users = lock(&self.members).with_services.clone();
+        let with_services = lock(&users).contains(&from);
+        let all = topology.resolve(from, &labels.join("."), with_services)?;
+        Some(Resolution::Hosts(all.iter().map(ToString::to_string).collect()))
     }
 }

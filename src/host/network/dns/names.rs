@@ -21,6 +21,8 @@ pub(super) enum Resolution {
     Hosts(Vec<String>),
     /// Ports of replicas: number and the name of the host.
     Ports(Vec<(u16, SrvTarget)>),
+    /// The name of an address.
+    Pointer(String),
 }
 
 /// The target of an SRV record: its name, and the host that it resolves to.

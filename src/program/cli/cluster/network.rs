@@ -118,7 +118,19 @@ async fn show_network(context: &Context, given: &str, flag: &ProjectFlag) -> Res
             or_dash(member.aliases.join(", ")).into(),
         ]
     });
-    let table = context.output.table(&["REPLICA", "ADDRESS", "NODE", "READY", "ALIASES"], members);
+    let mut table =
+        context.output.table(&["REPLICA", "ADDRESS", "NODE", "READY", "ALIASES"], members);
+    if !row.services.is_empty() {
+        let services = row.services.iter().map(|one| {
+            vec![
+                one.job.clone().into(),
+                one.address.clone().into(),
+                or_dash(one.names.join(", ")).into(),
+            ]
+        });
+        table.push('\n');
+        table += &context.output.table(&["SERVICE", "ADDRESS", "NAMES"], services);
+    }
     context.output.value(&row, || table)?;
     row.warnings.iter().for_each(|warning| output::warn(warning));
     Ok(())

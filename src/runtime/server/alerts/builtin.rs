@@ -123,6 +123,12 @@ pub const RULES: &[BuiltinRule] = {
             "a node gets no new work because of a fault of its host",
         ),
         page(
+            "NetworkFailing",
+            30,
+            State(automation::failing_networks),
+            "a node fails its test of cluster networks",
+        ),
+        page(
             RECEIVER_FAILING,
             60,
             State(automation::failing_receivers),

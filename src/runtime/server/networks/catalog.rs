@@ -5,8 +5,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use crate::endpoints::convert::add_affected;
-use crate::model::cluster_network::topology::{NetworkContents, NetworkMember, NetworkPeer};
-use crate::model::cluster_network::{AddressBlock, NetworkId, PROXY_ATTRIBUTE};
+use crate::model::cluster_network::topology::{
+    NetworkContents, NetworkMember, NetworkPeer, NetworkService,
+};
+use crate::model::cluster_network::{
+    AddressBlock, EndpointMode, NetworkId, PROXY_ATTRIBUTE, VIP_ATTRIBUTE,
+};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::state::State;
@@ -16,6 +20,7 @@ use crate::state::State;
 struct JobMembers {
     members: Vec<(Ipv4Addr, Arc<NetworkMember>)>,
     allow: BTreeSet<JobId>,
+    service: Option<(Ipv4Addr, Arc<NetworkService>)>,
 }
 
 /// One network.
@@ -48,6 +53,10 @@ pub struct NetworkCatalog {
     proxies: BTreeSet<AddressBlock>,
     /// For each job with `auth.forward`, the jobs that proxies ask for it.
     auth_jobs: BTreeMap<JobId, BTreeSet<JobId>>,
+    /// The service addresses that `jobs` has; their changes have no events.
+    services: imbl::OrdMap<JobId, Ipv4Addr>,
+    /// The jobs with members that want a service address, and have none.
+    pub(super) without_address: BTreeSet<JobId>,
 }
 
 /// Whether a node needs the networks that have exposed members.
@@ -87,6 +96,19 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
             entry.allow.extend(network.allow.iter().cloned());
         }
     }
+    let (spec, address) = (job.spec(), state.networks().services().get(id));
+    if let Some((task, address)) = spec.cluster_task().zip(address).filter(|_| !job.stopped) {
+        // Programs that have learned the address depend on it, whatever the job is scaled to.
+        let is_single = spec.is_single_service();
+        let has_names = is_single || spec.endpoint_mode == Some(EndpointMode::Vip);
+        for (name, network) in task.cluster_networks() {
+            let aliases = network.aliases.iter().map(|alias| alias.to_ascii_lowercase());
+            let names = aliases.chain([id.name.to_string()]).filter(|_| has_names).collect();
+            let service = NetworkService { job: id.clone(), names, is_single };
+            let key = NetworkId { project: id.project.clone(), name: name.clone() };
+            networks.entry(key).or_default().service = Some((*address, Arc::new(service)));
+        }
+    }
     networks
 }
 
@@ -99,7 +121,11 @@ impl NetworkCatalog {
 
     /// The networks, by project and name.
     pub fn ids(&self) -> impl Iterator<Item = &NetworkId> {
-        self.networks.keys()
+        let has_members = |id: &NetworkId, job| {
+            self.jobs.get(job).and_then(|of| of.get(id)).is_some_and(|of| !of.members.is_empty())
+        };
+        let used = self.networks.iter();
+        used.filter(move |(id, jobs)| jobs.iter().any(|job| has_members(id, job))).map(|row| row.0)
     }
 
     /// Empty for a network without members.
@@ -108,6 +134,7 @@ impl NetworkCatalog {
         let jobs = self.networks.get(id).into_iter().flatten();
         for part in jobs.filter_map(|job| self.jobs.get(job)?.get(id)) {
             contents.members.extend(part.members.iter().cloned());
+            contents.services.extend(part.service.clone());
             allow.extend(part.allow.iter().cloned());
         }
         let admitted = allow.iter().filter_map(|job| self.jobs.get(job)).flat_map(BTreeMap::values);
@@ -139,6 +166,12 @@ impl NetworkCatalog {
         let mut changes = CatalogChanges::default();
         let mut affected = self.affected_jobs(state);
         self.update_auth_jobs(state, &mut affected);
+        let (old, new) = (&self.services, state.networks().services());
+        if !old.ptr_eq(new) {
+            let all = old.keys().chain(new.keys());
+            affected.extend(all.filter(|job| old.get(*job) != new.get(*job)).cloned());
+            self.services = new.clone();
+        }
         for id in affected {
             let is_auth_job = self.auth_jobs.values().any(|asked| asked.contains(&id));
             let (old, new) =
@@ -152,6 +185,12 @@ impl NetworkCatalog {
                 }
                 changes.networks.extend(old.keys().chain(new.keys()).cloned());
                 changes.jobs.insert(id.clone());
+            }
+            let wants = state.job(&id).is_some_and(|job| job.spec().wants_service_address());
+            if wants && !new.is_empty() && !self.services.contains_key(&id) {
+                self.without_address.insert(id.clone());
+            } else {
+                self.without_address.remove(&id);
             }
             if !new.is_empty() {
                 self.jobs.insert(id, new);
@@ -175,6 +214,7 @@ impl NetworkCatalog {
             jobs.extend(leases.filter_map(|id| Some(state.alloc(*id)?.job.clone())));
             jobs.extend(self.jobs.keys().chain(self.auth_jobs.keys()).cloned());
             if !hosts.is_empty() {
+                jobs.extend(self.services.keys().cloned());
                 let exposing = state.jobs().filter(|(_, job)| !job.spec().expose.is_empty());
                 jobs.extend(exposing.map(|(id, _)| id.clone()));
             }
@@ -204,7 +244,9 @@ impl NetworkCatalog {
             proxies.extend(proxy.then_some(row.block));
             let host = state.node(name).and_then(|node| node.advertised_address().parse().ok());
             let Some((host, tunnel)) = host.zip(state.tunnel(name)) else { continue };
-            let peer = NetworkPeer { node: name.clone(), host, tunnel, proxy };
+            let probe =
+                state.node(name).is_some_and(|node| node.attributes.contains_key(VIP_ATTRIBUTE));
+            let peer = NetworkPeer { node: name.clone(), host, tunnel, proxy, probe };
             let same = old.remove(&row.block).filter(|old| **old == peer);
             changes.peers.extend(same.is_none().then_some(row.block));
             self.peers.insert(row.block, same.unwrap_or_else(|| Arc::new(peer)));

@@ -5,7 +5,8 @@
 //!
 //! Peers count for acknowledgements, and so do nodes that have yet to learn that they have left a
 //! network. A node that is lost or revoked is dropped from the tunnels of the others, so that its
-//! stale routes have no effect.
+//! stale routes have no effect. A lost one loses its key before any address that it knew is freed,
+//! and has one again only when it has applied all removals.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::catalog::{NetworkCatalog, NetworkLayout, hosts_proxy};
+use super::service_addresses;
 use crate::limits::{LOST_ADDRESS_HOLD_MS, NETWORK_DELTAS_KEPT};
 use crate::model::allocation::AllocStatus;
 use crate::model::cluster_network::topology::{NetworkContents, NetworkDelta, NodeAddressing};
@@ -25,6 +27,7 @@ use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::rpc::{self, v1};
 use crate::state::State;
+use crate::state::format::FOURTH;
 use crate::state::networks::{AnnouncedTunnel, NetworkEdit};
 
 fn encode(value: &impl serde::Serialize) -> Bytes {
@@ -75,6 +78,8 @@ pub struct NetworkHub {
     /// Addresses that a peer may still route: the networks that they have left, and at which
     /// position. Without a network, they left before this term.
     withdrawn: BTreeMap<Ipv4Addr, BTreeMap<Option<NetworkId>, u64>>,
+    /// The position at which an address has last left `withdrawn`.
+    settled: u64,
     /// Nodes that have left a network, with the position that they have yet to acknowledge.
     former_peers: BTreeMap<(Option<NetworkId>, NodeName), u64>,
     /// The position at which a next key was published, until it is confirmed.
@@ -137,6 +142,7 @@ impl NetworkHub {
         let [removed, added] = [&old.contents, &new.contents].map(|contents| {
             hash_rows(&contents.members, &delta.members)
                 .wrapping_add(hash_rows(&contents.peers, &delta.peers))
+                .wrapping_add(hash_rows(&contents.services, &delta.services))
         });
         delta.to = delta.from.wrapping_sub(removed).wrapping_add(added);
         new.contents.digest = delta.to;
@@ -177,10 +183,20 @@ impl NetworkHub {
         NodeAddressing { range: self.range, block, confirmed_key }
     }
 
+    /// Whether a node has announced a key, and is no peer yet.
+    pub(super) fn awaits_key(&self, node: &NodeName) -> bool {
+        self.blocks.get(node).is_some_and(|block| self.catalog.peer(*block).is_none())
+            && self.subscriptions.get(node).is_some_and(|one| one.announced.is_some())
+    }
+
     fn wake(&self, concerned: &BTreeSet<AddressBlock>) {
         for (node, subscription) in &self.subscriptions {
             let own = self.addressing(node);
-            if own != subscription.own || own.block.is_some_and(|at| concerned.contains(&at)) {
+            let is_behind = self.awaits_key(node) && subscription.sent_position < self.settled;
+            if is_behind
+                || own != subscription.own
+                || own.block.is_some_and(|at| concerned.contains(&at))
+            {
                 subscription.wake.notify_one();
             }
         }
@@ -251,18 +267,21 @@ impl NetworkHub {
         members.any(|member| member.exposed)
     }
 
-    /// The range, keys and blocks of proxies that the state lacks.
+    /// The range, keys, blocks of proxies and service addresses that the state lacks. Comes after
+    /// the [`Self::sweep`] of the same state.
     pub fn edits(&self, state: &State, range: NetworkRange) -> Vec<NetworkEdit> {
         let (mut edits, has_exposed) = (vec![NetworkEdit::SetRange(range)], self.has_exposed());
         for (node, subscription) in &self.subscriptions {
             if self.blocks.contains_key(node) {
-                edits.extend(
-                    subscription.announced.map(|new| NetworkEdit::SetTunnel(node.clone(), new)),
-                );
+                let is_current = subscription.applied >= self.settled.max(1)
+                    && state.node(node).is_some_and(|known| known.state == NodeState::Ready);
+                let new = subscription.announced.filter(|_| is_current || !self.awaits_key(node));
+                edits.extend(new.map(|new| NetworkEdit::SetTunnel(node.clone(), new)));
             } else if has_exposed && hosts_proxy(state, node) {
                 edits.push(NetworkEdit::AssignBlock(node.clone()));
             }
         }
+        edits.extend(service_addresses::assign(state, &self.catalog.without_address));
         edits.retain(|edit| state.accepts_network_edit(edit));
         edits
     }
@@ -271,12 +290,26 @@ impl NetworkHub {
     /// routes any more. `state` is that of the last [`Self::advance`].
     pub fn sweep(&mut self, state: &State, now: Timestamp) -> Vec<NetworkEdit> {
         self.subscriptions.retain(|node, _| state.node(node).is_some());
+        let is_outside = |node: &NodeName| {
+            self.blocks.get(node).is_some_and(|block| !self.networks_of.contains_key(block))
+        };
+        let mut outdated = BTreeSet::new();
         self.former_peers.retain(|(_, node), position| {
-            state.node(node).is_some_and(|known| known.state == NodeState::Ready)
-                && self.subscriptions.get(node).is_none_or(|one| one.applied < *position)
+            if self.subscriptions.get(node).is_some_and(|one| one.applied >= *position) {
+                return false;
+            }
+            let Some(known) = state.node(node) else { return false };
+            // One that still has a member keeps its key, since it may only lack the servers.
+            let drops_key = known.state == NodeState::Lost
+                && state.format() >= FOURTH
+                && is_outside(node)
+                && state.tunnel(node).is_some();
+            outdated.extend(drops_key.then(|| node.clone()));
+            drops_key || known.state == NodeState::Ready
         });
         self.settle_acknowledged();
-        let mut edits = Vec::new();
+        let mut edits: Vec<_> = outdated.into_iter().map(NetworkEdit::DropTunnel).collect();
+        edits.extend(service_addresses::release(state));
         for (node, host) in state.networks().hosts() {
             // A lost replica may still run, until its agent is back and has stopped it.
             let is_settled = state.node(node).is_none_or(|known| {
@@ -323,12 +356,16 @@ impl NetworkHub {
         }
         let lowest = floors.values().copied().fold(inherited, u64::min);
         let floor = |id: &NetworkId| floors.get(id).copied().unwrap_or(u64::MAX);
+        let before = self.withdrawn.len();
         self.withdrawn.retain(|_, left| {
             left.retain(|id, position| {
                 id.as_ref().map_or(lowest, floor).min(inherited) < *position
             });
             !left.is_empty()
         });
+        if self.withdrawn.len() < before {
+            self.settled = self.position;
+        }
         for (block, position) in &self.rotations {
             if self.networks_of.get(block).into_iter().flatten().all(|id| floor(id) >= *position) {
                 self.confirmed.insert(*block);

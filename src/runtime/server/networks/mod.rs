@@ -7,6 +7,7 @@
 mod catalog;
 mod hub;
 mod service;
+mod service_addresses;
 #[cfg(test)]
 mod tests;
 

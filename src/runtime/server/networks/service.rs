@@ -98,10 +98,8 @@ impl Controller for NetworkService {
                 }
                 let round = move || {
                     hub.advance(&state);
-                    let mut edits = hub.edits(&state, range);
-                    if sweeps {
-                        edits.extend(hub.sweep(&state, now));
-                    }
+                    let mut edits = if sweeps { hub.sweep(&state, now) } else { Vec::new() };
+                    edits.extend(hub.edits(&state, range));
                     drop((hub, state));
                     edits
                 };
@@ -182,6 +180,8 @@ impl NodeStream {
             if !report.tunnel.is_empty() {
                 let tunnel = rpc::unpack(&report.tunnel).map_err(malformed)?;
                 hub.announce(&self.node, AnnouncedTunnel { tunnel, issue: self.issue });
+            }
+            if !report.tunnel.is_empty() || hub.awaits_key(&self.node) {
                 self.shared.reported.notify_one();
             }
         }

@@ -1,6 +1,7 @@
 //! The hub with a real state, and nodes that apply its updates.
 
 mod reuse;
+mod services;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,7 +14,9 @@ use super::NetworkHub;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::allocation::{AllocReport, AllocStatus, Health};
 use crate::model::cluster_network::topology::NodeTopology;
-use crate::model::cluster_network::{NetworkRange, PROXY_ATTRIBUTE, SUPPORT_ATTRIBUTE, Tunnel};
+use crate::model::cluster_network::{
+    NetworkRange, PROXY_ATTRIBUTE, SUPPORT_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE,
+};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
@@ -45,7 +48,7 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut cluster = Self::default();
-        cluster.apply(Command::RaiseFormat { format: 3 });
+        cluster.apply(Command::RaiseFormat { format: 4 });
         for node in 1..=4 {
             cluster.register(node);
             cluster.connect(node);
@@ -61,6 +64,7 @@ impl Cluster {
     fn register(&mut self, node: u8) {
         let mut spec = Node::example(name(node).as_str()).spec;
         spec.attributes.insert(SUPPORT_ATTRIBUTE.into(), "kernel".into());
+        spec.attributes.insert(VIP_ATTRIBUTE.into(), "yes".into());
         spec.attributes.extend((node == 4).then(|| (PROXY_ATTRIBUTE.to_owned(), "yes".to_owned())));
         self.apply(Command::RegisterNode { spec });
     }
@@ -86,7 +90,7 @@ impl Cluster {
     }
 
     fn settle(&mut self) {
-        for _ in 0..4 {
+        for _ in 0..6 {
             self.hub.advance(&self.state);
             for (node, wake) in &self.streams {
                 if wake.notified().now_or_never().is_none() {
@@ -99,8 +103,8 @@ impl Cluster {
                 self.hub.acknowledge(&name(*node), update.position);
                 self.sent.extend(update.deltas);
             }
-            let mut edits = self.hub.edits(&self.state, NetworkRange::default());
-            edits.extend(self.hub.sweep(&self.state, self.state.stamp().at));
+            let mut edits = self.hub.sweep(&self.state, self.state.stamp().at);
+            edits.extend(self.hub.edits(&self.state, NetworkRange::default()));
             self.apply(NetworkChange(edits).into());
         }
     }
@@ -166,15 +170,15 @@ fn names_follow_a_replica_that_is_replaced() {
     let keys = "networks: { shop: { scope: cluster, aliases: [SQL] } }";
     let ((_, web), (old, _)) = (cluster.run("web", SHOP, 1), cluster.run("db", keys, 2));
     cluster.report(old, AllocStatus::Failed);
-    assert_eq!(cluster.nodes[&1].resolve(web, "db"), None);
+    assert_eq!(cluster.nodes[&1].resolve(web, "db", true), None);
     let (new, db) = cluster.run("db", keys, 3);
     for name in ["db", "sql", "tasks.db", "0.db", "0.sql.default.orch", "db.default.orch", "a3.db"]
     {
-        assert_eq!(cluster.nodes[&1].resolve(web, name), Some(vec![db]), "{name}");
+        assert_eq!(cluster.nodes[&1].resolve(web, name, true), Some(vec![db]), "{name}");
     }
     cluster.report(new, AllocStatus::Starting);
-    assert_eq!(cluster.nodes[&1].resolve(web, "db"), Some(Vec::new()));
-    assert_eq!(cluster.nodes[&1].resolve(web, "0.db"), Some(vec![db]));
+    assert_eq!(cluster.nodes[&1].resolve(web, "db", true), Some(Vec::new()));
+    assert_eq!(cluster.nodes[&1].resolve(web, "0.db", true), Some(vec![db]));
     assert_eq!(cluster.nodes[&2], NodeTopology::default());
 }
 
@@ -183,7 +187,7 @@ fn a_replica_on_two_shared_networks_is_listed_once() {
     let mut cluster = Cluster::new();
     let both = "networks: { a: { scope: cluster }, b: { scope: cluster } }";
     let ((_, web), (_, db)) = (cluster.run("web", both, 1), cluster.run("db", both, 2));
-    assert_eq!(cluster.nodes[&1].resolve(web, "db"), Some(vec![db]));
+    assert_eq!(cluster.nodes[&1].resolve(web, "db", true), Some(vec![db]));
 }
 
 #[test]
@@ -191,11 +195,11 @@ fn names_and_the_address_return_with_a_lost_node() {
     let mut cluster = Cluster::new();
     let ((_, web), (id, db)) = (cluster.run("web", SHOP, 1), cluster.run("db", SHOP, 2));
     cluster.lose(2);
-    assert_eq!((cluster.nodes[&1].resolve(web, "db"), cluster.leases(2)), (None, Some(1)));
+    assert_eq!((cluster.nodes[&1].resolve(web, "db", true), cluster.leases(2)), (None, Some(1)));
     cluster.register(2);
     cluster.connect(2);
     cluster.report(id, AllocStatus::Running);
-    assert_eq!(cluster.nodes[&1].resolve(web, "db"), Some(vec![db]));
+    assert_eq!(cluster.nodes[&1].resolve(web, "db", true), Some(vec![db]));
     assert_eq!(cluster.nodes[&1].networks, cluster.nodes[&2].networks);
 }
 
@@ -252,10 +256,10 @@ fn only_members_admitted_jobs_and_proxies_know_a_network() {
     let (_, web) = cluster.run("blog/web", OTHER, 2);
     let (_, stranger) = cluster.run("blog/x", SHOP, 2);
     cluster.run("y", OTHER, 3);
-    assert_eq!(cluster.nodes[&2].resolve(web, "db.default.orch"), Some(vec![db]));
-    assert_eq!(cluster.nodes[&2].resolve(web, "db"), None);
-    assert_eq!(cluster.nodes[&2].resolve(stranger, "db.default.orch"), None);
-    assert_eq!(cluster.nodes[&1].resolve(db, "web"), None);
+    assert_eq!(cluster.nodes[&2].resolve(web, "db.default.orch", true), Some(vec![db]));
+    assert_eq!(cluster.nodes[&2].resolve(web, "db", true), None);
+    assert_eq!(cluster.nodes[&2].resolve(stranger, "db.default.orch", true), None);
+    assert_eq!(cluster.nodes[&1].resolve(db, "web", true), None);
     assert_eq!([1, 3, 4].map(|node| cluster.peers(node)), [vec!["n2"], vec![], vec![]]);
 
     let keys = format!("{OTHER}, ports: {{ http: 80 }}, expose: {{ http: {{ host: a.example }} }}");

@@ -84,3 +84,22 @@ fn proxies_publish_the_ports_that_they_can() {
     assert_eq!(spec.expose.len(), 1);
     assert!(found.notes.iter().any(|note| note.contains("is not published")), "{:?}", found.notes);
 }
+
+#[test]
+fn one_replica_or_endpoint_mode_gives_a_service_address() {
+    for (deploy, wants, is_stored) in [
+        ("{}", true, false),
+        ("{ replicas: 2 }", false, false),
+        ("{ replicas: 2, endpoint_mode: vip }", true, true),
+        ("{ endpoint_mode: dnsrr }", false, true),
+    ] {
+        let text = with_keys(&format!("deploy: {deploy}"));
+        let job = good(&format!("{SPREAD}{text}")).jobs.remove(0);
+        assert_eq!(
+            (job.wants_service_address(), job.needs_format_4()),
+            (wants, is_stored),
+            "{deploy}"
+        );
+        assert_eq!(good(&text).jobs[0].endpoint_mode, None);
+    }
+}

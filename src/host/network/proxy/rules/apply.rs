@@ -12,15 +12,13 @@ use tokio::time::Instant;
 use super::basic_auth::BasicAuth;
 use super::forward_auth::ForwardAuth;
 use super::log_entry::{AccessEntry, millis_since};
-use super::{admit, compress};
-use crate::model::expose::PathPrefix;
+use super::{admit, compress, prefix};
 use crate::model::route_rules::{RouteAuth, RouteRules, Upstream};
 use crate::proxy::bodies::ResponseBody;
 use crate::proxy::error::ForwardError;
 use crate::proxy::forward::Forwarding;
 use crate::proxy::headers::remove_with_aliases;
 use crate::proxy::request::redirect;
-use crate::proxy::request_target::has_parent_segment;
 
 /// The parts of a route's rules that are prepared once.
 #[derive(Debug)]
@@ -45,7 +43,7 @@ impl HttpRules {
                 .collect()
         };
         let auth = rules.auth.as_ref().map(|auth| match auth {
-            RouteAuth::Basic { users, realm } => {
+            RouteAuth::Basic { users, realm, .. } => {
                 Authenticator::Basic(BasicAuth::new(users, realm.as_deref().unwrap_or(job)))
             }
             RouteAuth::Forward { url, headers } => {
@@ -101,9 +99,14 @@ impl HttpRules {
         if let Some(max) = rules.max_body.filter(|max| body.size_hint().lower() > *max) {
             return Err(ForwardError::TooLarge(max));
         }
+        let stripped = rules.strip_prefix.then(|| prefix::matching(&request, paths)).flatten();
+        let restored = stripped.filter(|_| rules.prefix_redirects);
+        if let Some(redirect) = restored.and_then(|path| prefix::add_slash(&request, path)) {
+            return Ok(redirect);
+        }
         let mut cookies = Vec::new();
         match &self.auth {
-            Some(Authenticator::Basic(basic)) => basic.check(of, &mut request.headers).await?,
+            Some(Authenticator::Basic(basic)) => basic.check(of, &mut request).await?,
             Some(Authenticator::Forward(forward)) => match forward.check(of, &mut request).await? {
                 ControlFlow::Break(refusal) => return Ok(refusal),
                 ControlFlow::Continue(set) => cookies = set,
@@ -111,8 +114,8 @@ impl HttpRules {
             None => {}
         }
         let accepts_gzip = rules.compress && compress::accepts_gzip(&request.headers);
-        if rules.strip_prefix {
-            strip_prefix(&mut request, paths).ok_or(ForwardError::Invalid("a path with .."))?;
+        if let Some(path) = stripped {
+            prefix::strip(&mut request, path).ok_or(ForwardError::Invalid("a path with .."))?;
         }
         set_headers(&mut request.headers, &self.request_headers);
         if of.is_grpc || (rules.upstream == Upstream::H2c && !request.headers.contains_key(UPGRADE))
@@ -127,6 +130,9 @@ impl HttpRules {
                 (of.replica, of.replica.map(|_| millis_since(sent)));
         }
         let mut response = response?;
+        if let Some(path) = restored {
+            prefix::restore(response.headers_mut(), path, of.host);
+        }
         for cookie in cookies {
             response.headers_mut().append(SET_COOKIE, cookie);
         }
@@ -139,22 +145,6 @@ fn set_headers(headers: &mut HeaderMap, changes: &[(HeaderName, HeaderValue)]) {
         remove_with_aliases(headers, name);
     }
     headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()).cloned());
-}
-
-/// Removes the longest matching path. Fails if the rest could lead out of it.
-fn strip_prefix(request: &mut request::Parts, paths: &[PathPrefix]) -> Option<()> {
-    let matching = paths.iter().filter(|path| path.matches(request.uri.path()));
-    let prefixes = matching.map(|path| path.as_str().trim_end_matches(['*', '/']));
-    let Some(prefix) =
-        prefixes.filter(|prefix| !prefix.is_empty()).max_by_key(|prefix| prefix.len())
-    else {
-        return Some(());
-    };
-    let rest = request.uri.path_and_query()?.as_str().strip_prefix(prefix)?;
-    request.uri = format!("/{}", rest.strip_prefix('/').unwrap_or(rest)).parse().ok()?;
-    let header = (HeaderName::from_static("x-forwarded-prefix"), prefix.parse().ok()?);
-    set_headers(&mut request.headers, &[header]);
-    (!has_parent_segment(request.uri.path())).then_some(())
 }
 
 fn convert_to_http2(request: &mut request::Parts, host: &str, upstream: Upstream) -> Option<()> {

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::password;
 use crate::model::htpasswd::PasswordFile;
-use crate::model::route_rules::UserSource;
+use crate::model::route_rules::{RouteAuth, UserSource};
 use crate::proxy::error::ForwardError;
 use crate::proxy::forward::Forwarding;
 use crate::proxy::headers::remove_with_aliases;
@@ -51,8 +51,19 @@ impl BasicAuth {
     pub(super) async fn check(
         &self,
         of: &Forwarding<'_>,
-        headers: &mut HeaderMap,
+        request: &mut http::request::Parts,
     ) -> Result<(), ForwardError> {
+        let headers = &mut request.headers;
+        remove_with_aliases(headers, &USER_HEADER);
+        if let Some(RouteAuth::Basic { allow_preflight: true, .. }) = of.backend.exposed.rules.auth
+            && request.method == http::Method::OPTIONS
+            && headers.contains_key(http::header::ORIGIN)
+            && headers.contains_key(http::header::ACCESS_CONTROL_REQUEST_METHOD)
+        {
+            // Nobody has checked it.
+            headers.remove(http::header::AUTHORIZATION);
+            return Ok(());
+        }
         let (shared, secret) = (&of.client.shared, of.backend.exposed.rules.password_secret());
         let users = self
             .users
@@ -82,7 +93,6 @@ impl BasicAuth {
                 verified.insert(digest);
             }
         }
-        remove_with_aliases(headers, &USER_HEADER);
         headers.insert(USER_HEADER, user.parse().map_err(|_| refusal())?);
         Ok(())
     }

@@ -7,6 +7,7 @@ mod compress;
 mod forward_auth;
 mod log_entry;
 mod password;
+mod prefix;
 mod rate_limit;
 
 use std::net::IpAddr;

@@ -45,6 +45,42 @@ async fn strip_prefix_removes_the_matched_path() {
 }
 
 #[tokio::test]
+async fn prefix_redirects_keep_a_browser_below_the_path() {
+    let fixture = Fixture::with_rules("path: /a, strip_prefix: true, prefix_redirects: true").await;
+    assert_has(&fixture.refusal(&get("/a?q=1", "")).await, &[" 308 ", "location: /a/?q=1\r"], &[]);
+    for (sent, received) in [
+        ("/graph?x", "/a/graph?x"),
+        ("/about", "/a/about"),
+        ("http://shop.test/", "http://shop.test/a/"),
+        ("/a/graph", "/a/graph"),
+        ("graph", "graph"),
+        ("//other.test/x", "//other.test/x"),
+        ("https://shop.test.example/x", "https://shop.test.example/x"),
+    ] {
+        let response =
+            format!("HTTP/1.1 302 Found\r\nlocation: {sent}\r\nconnection: close\r\n\r\n");
+        let (_, head) = fixture.exchange(&get("/a/", ""), &response).await;
+        assert_has(&head, &[&format!("location: {received}\r")], &[]);
+    }
+}
+
+#[tokio::test]
+async fn only_a_preflight_passes_without_a_password_and_only_if_allowed() {
+    let hash = bcrypt::hash("a", 4).unwrap();
+    let rules = |more| format!("auth: {{ basic: {{ users: 'ann:{hash}', {more} }} }}");
+    let asks =
+        "origin: http://b\r\naccess-control-request-method: PUT\r\nx-forwarded-user: root\r\n";
+    let options = |headers| get("/", headers).replace("GET", "OPTIONS");
+    let fixture = Fixture::with_rules(&rules("")).await;
+    assert_has(&fixture.refusal(&options(asks)).await, &[" 401 "], &[]);
+    let fixture = Fixture::with_rules(&rules("allow_preflight: true")).await;
+    assert_has(&fixture.exchange(&options(asks), OK).await.0, &["OPTIONS /"], &["root"]);
+    for request in [get("/", asks), options("origin: http://b\r\n")] {
+        assert_has(&fixture.refusal(&request).await, &[" 401 "], &[]);
+    }
+}
+
+#[tokio::test]
 async fn headers_are_replaced_and_removed_also_in_errors() {
     let rules = "headers: { request: { X-Env: prod, Cookie: '', Host: inner }, response: { X-Frame: DENY, Server: '' } }";
     let fixture = Fixture::with_rules(rules).await;

@@ -6,6 +6,7 @@ use super::RULES;
 use super::condition::{Condition, RuleInput, full_name};
 use crate::model::alert::builtin_id;
 use crate::model::autoscale::ScalingLimit;
+use crate::model::cluster_network::UNREACHABLE_ATTRIBUTE;
 use crate::model::name::ProjectName;
 use crate::model::node::NodeState;
 use crate::model::reason::Reason;
@@ -70,6 +71,28 @@ pub(super) fn degraded_nodes(input: &RuleInput) -> Vec<Condition> {
             )
         })
         .collect()
+}
+
+/// One alert for all paths, since one blocked node makes many others report it.
+pub(super) fn failing_networks(input: &RuleInput) -> Vec<Condition> {
+    let ready = || input.state.nodes().filter(|node| node.state == NodeState::Ready);
+    let faults = ready().filter_map(|node| {
+        let (name, why) = (&node.name, node.network_fault()?);
+        Some(Condition::of(INSTANCE, name.as_str()).describe(
+            &format!("node {name} takes no new members of cluster networks: {why}"),
+            "Repair the host, or drain it; its members may be cut off",
+            &format!("orch network check {name}"),
+        ))
+    });
+    let path = ready().find_map(|node| {
+        let what = node.attributes.get(UNREACHABLE_ATTRIBUTE)?;
+        Some(Condition::default().describe(
+            &format!("on cluster networks, node {} {what}", node.name),
+            "Repair the path; more nodes may be affected",
+            "orch network check",
+        ))
+    });
+    faults.chain(path).collect()
 }
 
 pub(super) fn failing_receivers(input: &RuleInput) -> Vec<Condition> {

@@ -2,7 +2,7 @@
 //!
 //! Checks leases, not new placements: the state seldom picks a free address again at once, but may.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
@@ -48,8 +48,6 @@ fn any_step() -> impl Strategy<Value = Step> {
 struct LaggingCluster {
     cluster: Cluster,
     in_flight: BTreeMap<u8, v1::NetworkUpdate>,
-    /// Nodes that were lost, and have applied no update since.
-    lost: BTreeSet<u8>,
 }
 
 fn live_on(cluster: &Cluster, node: u8) -> Vec<AllocId> {
@@ -74,7 +72,6 @@ impl LaggingCluster {
                 let Some(update) = self.in_flight.remove(&node) else { return };
                 let topology = cluster.nodes.get_mut(&node).unwrap();
                 assert!(update.deltas.iter().all(|one| topology.apply(rpc::unpack(one).unwrap())));
-                self.lost.remove(&node);
                 cluster.hub.acknowledge(&name(node), update.position);
                 self.in_flight.insert(node, cluster.hub.update(&name(node)));
             }
@@ -86,7 +83,6 @@ impl LaggingCluster {
             }
             Step::Lose if known.state == NodeState::Ready => {
                 self.in_flight.remove(&node);
-                self.lost.insert(node);
                 cluster.lose(node);
             }
             Step::NewLeader => {
@@ -109,11 +105,11 @@ impl LaggingCluster {
         (1..=3).for_each(|node| self.take(node, step));
     }
 
-    /// Each address that this node knows belongs to the allocation that the node has for it. A lost
-    /// node holds no address.
+    /// Each address that this node knows belongs to the allocation that the node has for it, unless
+    /// no node would accept its packets.
     fn check_leases(&self, node: u8) {
-        let used =
-            self.cluster.nodes[&node].networks.values().filter(|_| !self.lost.contains(&node));
+        let has_key = self.cluster.state.tunnel(&name(node)).is_some();
+        let used = self.cluster.nodes[&node].networks.values().filter(|_| has_key);
         let hosts = self.cluster.state.networks().hosts();
         for (address, member) in used.flat_map(|network| &network.members) {
             let host = hosts.values().find(|host| host.block == AddressBlock::of(*address));
@@ -123,6 +119,25 @@ impl LaggingCluster {
     }
 }
 
+#[test]
+fn a_lost_node_has_no_tunnel_until_it_knows_the_freed_addresses() {
+    let mut cluster = Cluster::new();
+    let ((web, _), (db, _)) = (cluster.run("web", SHOP, 1), cluster.run("db", SHOP, 2));
+    cluster.run("cache", SHOP, 2);
+    cluster.lose(1);
+    cluster.report(db, AllocStatus::Failed);
+    assert_eq!(cluster.leases(2), Some(1));
+    cluster.hub = NetworkHub::default();
+    cluster.connect(2);
+    cluster.register(1);
+    cluster.report(web, AllocStatus::Running);
+    cluster.hub.subscribe(&name(1), cluster.nodes[&1].digests());
+    cluster.announce(1, None);
+    assert!(cluster.peers(2).is_empty());
+    cluster.connect(1);
+    assert_eq!(cluster.peers(2), ["n1"]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -130,8 +145,7 @@ proptest! {
     fn an_address_is_free_only_once_no_member_is_routed_to_it(
         steps in prop::collection::vec((1..=3u8, any_step()), 40..100),
     ) {
-        let (in_flight, lost) = Default::default();
-        let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight, lost };
+        let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight: BTreeMap::new() };
         lagging.cluster.streams.clear();
         lagging.take_on_all(Step::Reconnect);
         for (node, step) in steps {

@@ -164,3 +164,19 @@ fn a_pool_fires_when_it_halts_and_when_its_nodes_do_not_join() {
     decide(&mut s);
     assert_says(&mut s, "PoolFailing", "w-1 did not join");
 }
+
+#[test]
+fn a_failed_test_of_cluster_networks_fires_until_it_passes() {
+    use crate::model::cluster_network::{FAULT_ATTRIBUTE, UNREACHABLE_ATTRIBUTE};
+    for (attribute, value, said) in [
+        (FAULT_ATTRIBUTE, "no DNS", "n1 takes no new members of cluster networks: no DNS"),
+        (UNREACHABLE_ATTRIBUTE, "does not reach n2", "node n1 does not reach n2"),
+    ] {
+        let (mut s, mut spec) = (scenario(&["n1"]), Node::example("n1").spec);
+        spec.attributes.insert(attribute.into(), value.into());
+        s.apply(Command::RegisterNode { spec });
+        assert_says(&mut s, "NetworkFailing", said);
+        s.apply(Command::RegisterNode { spec: Node::example("n1").spec });
+        s.quiet("NetworkFailing");
+    }
+}

@@ -1,0 +1,64 @@
+//! Finds the directories in which an engine keeps its images.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use serde_json::Value;
+use tonic::transport::Endpoint;
+
+/// Where engines before Docker 27, which do not tell, look for containerd.
+const SOCKETS: [&str; 2] =
+    ["/run/docker/containerd/containerd.sock", "/run/containerd/containerd.sock"];
+const DEFAULT_ROOT: &str = "/var/lib/containerd";
+const SNAPSHOTTER: &str = "io.containerd.snapshotter.v1";
+const CONTENT: &str = "io.containerd.content.v1";
+const PLUGINS: &str = "/containerd.services.introspection.v1.Introspection/Plugins";
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct PluginsResponse {
+    #[prost(message, repeated, tag = "1")]
+    plugins: Vec<Plugin>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Plugin {
+    #[prost(string, tag = "1")]
+    kind: String,
+    #[prost(string, tag = "2")]
+    id: String,
+    #[prost(btree_map = "string, string", tag = "5")]
+    exports: BTreeMap<String, String>,
+}
+
+/// From the engine's `/info`. With containerd's image store, `data-root` does not move them.
+pub(super) async fn directories(info: &Value) -> Vec<PathBuf> {
+    let own = PathBuf::from(info["DockerRootDir"].as_str().unwrap_or_default());
+    let mut status = info["DriverStatus"].as_array().into_iter().flatten();
+    if !status.any(|row| row[1] == SNAPSHOTTER) {
+        return vec![own];
+    }
+    let named = info["Containerd"]["Address"].as_str();
+    let socket = named.or_else(|| SOCKETS.into_iter().find(|path| Path::new(path).exists()));
+    let asked = tokio::time::timeout(TIMEOUT, plugins(socket.unwrap_or_default())).await;
+    let plugins = asked.ok().flatten().unwrap_or_default().into_iter();
+    let used = plugins
+        .filter(|one| one.kind == CONTENT || (one.kind == SNAPSHOTTER && info["Driver"] == one.id));
+    let found: Vec<_> = used.filter_map(|mut one| one.exports.remove("root")).collect();
+    if found.is_empty() {
+        // Only root may ask containerd.
+        return vec![own, DEFAULT_ROOT.into()];
+    }
+    found.into_iter().map(PathBuf::from).collect()
+}
+
+async fn plugins(socket: &str) -> Option<Vec<Plugin>> {
+    let channel = Endpoint::from_shared(format!("unix://{socket}")).ok()?.connect().await.ok()?;
+    let mut client = tonic::client::Grpc::new(channel);
+    client.ready().await.ok()?;
+    let codec = tonic_prost::ProstCodec::<(), PluginsResponse>::default();
+    let response = client.unary(tonic::Request::new(()), PathAndQuery::from_static(PLUGINS), codec);
+    Some(response.await.ok()?.into_inner().plugins)
+}
