@@ -41,8 +41,8 @@ use crate::rpc::v1::{
 
 /// Interval of checks whether an exited task runs again.
 const RESTART_POLL_INTERVAL: Millis = Millis(200);
-/// Timeout for the server to receive the last frame.
-const LAST_FRAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+/// Timeout for the server to take the last frame, which it does at the pace of a client's pager.
+const LAST_FRAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 /// Maximum number of lines waiting to be put into a frame.
 const LINE_QUEUE_CAPACITY: usize = 256;
 
