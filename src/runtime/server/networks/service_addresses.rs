@@ -38,7 +38,7 @@ pub(super) fn assign(state: &State, jobs: &BTreeSet<JobId>) -> Vec<NetworkEdit> 
 /// Frees the addresses of jobs that are gone, or on no cluster network.
 pub(super) fn release(state: &State) -> impl Iterator<Item = NetworkEdit> {
     let unused = state.networks().services().keys().filter(|id| {
-        state.job(id).is_none_or(|job| job.spec().cluster_task().is_none())
+        state.job(id).is_none_or(|job| job.purged || job.spec().cluster_task().is_none())
             && state.live_of(id).all(|alloc| alloc.grant.address.is_none())
     });
     unused.cloned().map(NetworkEdit::ReleaseService)
