@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{UnknownValueError, words};
 use super::allocation::Grant;
 use super::job::{JobKind, JobSpec, PortSpec, SharedNetwork, TaskSpec};
-use super::name::{AllocId, JobName, NetworkName, ProjectName};
+use super::name::{AllocId, JobName, NetworkName, NodeName, ProjectName};
 use super::node::NodeSpec;
 use super::time::Millis;
 use crate::limits::NAME_CHARS_MAX;
@@ -33,6 +33,8 @@ pub const VIP_ATTRIBUTE: &str = "network.vip";
 pub const FAULT_ATTRIBUTE: &str = "network.fault";
 /// The node attribute that names a peer which the node does not reach, with the likely cause.
 pub const UNREACHABLE_ATTRIBUTE: &str = "network.unreachable";
+/// Its value begins with this, the peer and a colon.
+pub const UNREACHABLE_PREFIX: &str = "does not reach ";
 
 words! {
     /// What the name of a job resolves to, with Swarm's words.
@@ -257,6 +259,12 @@ impl NodeSpec {
     /// Why it takes no new members of cluster networks, although it keeps those that it has.
     pub fn network_fault(&self) -> Option<&str> {
         self.attributes.get(FAULT_ATTRIBUTE).map(String::as_str)
+    }
+
+    /// The peer that it does not reach.
+    pub fn unreachable_peer(&self) -> Option<NodeName> {
+        let text = self.attributes.get(UNREACHABLE_ATTRIBUTE)?.strip_prefix(UNREACHABLE_PREFIX)?;
+        text.split_once(':')?.0.parse().ok()
     }
 
     /// Whether it takes members that would not know service addresses.

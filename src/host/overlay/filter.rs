@@ -10,8 +10,8 @@ use ipnet::Ipv4Net;
 
 use crate::links::Binding;
 use crate::nftables::{
-    Field, NFPROTO_BRIDGE, NFPROTO_IPV4, Rule, TYPE_ADDRESS, TYPE_IFNAME, Transaction, count_rules,
-    rule, table_handle,
+    Field, NFPROTO_BRIDGE, NFPROTO_IPV4, Nat, Rule, TYPE_ADDRESS, TYPE_IFNAME, Transaction,
+    count_rules, rule, table_handle,
 };
 use crate::probes::{CALLER, LISTENER};
 use crate::types::{BRIDGE, MARK, Network, TUNNEL, node_address};
@@ -33,6 +33,8 @@ const SADDR_LAST: Field = Field::Header { layer: 1, offset: 15, len: 1 };
 const DADDR_LAST: Field = Field::Header { layer: 1, offset: 19, len: 1 };
 const ICMP_TYPE: Field = Field::Header { layer: 2, offset: 0, len: 1 };
 pub(crate) const DPORT: Field = Field::Header { layer: 2, offset: 2, len: 2 };
+const TCP_FLAGS: Field = Field::Header { layer: 2, offset: 13, len: 1 };
+const SYN: u32 = u32::from_ne_bytes([2, 0, 0, 0]);
 const ICMP: u8 = 1;
 pub(crate) const TCP: u8 = 6;
 pub(crate) const UDP: u8 = 17;
@@ -44,6 +46,7 @@ const REPLY: u8 = 1;
 const PREROUTING: u32 = 0;
 const FORWARD: u32 = 2;
 pub(crate) const OUTPUT: u32 = 3;
+pub(crate) const POSTROUTING: u32 = 4;
 /// After connection tracking and `mangle`, before the NAT of published ports.
 const PRIORITY: i32 = -140;
 /// Types and lengths of keys.
@@ -149,7 +152,13 @@ impl Ruleset {
         change.chain("refuse", None, [rule().jump("networks")].into_iter().chain(refuse).collect());
         let local = || from_device(BRIDGE).within(SADDR, self.block).within(DADDR, self.range);
         let new = || local().has_bit(CT_STATE, NEW);
-        change.chain("forward", Some((FORWARD, PRIORITY)), vec![new().goto("refuse")]);
+        let inside = || rule().within(SADDR, self.range).within(DADDR, self.range);
+        // So that TCP does not depend on ICMP, which a host's firewall may drop.
+        let clamp = inside().is(L4PROTO, &[TCP]).has_bit(TCP_FLAGS, SYN).clamp_mss();
+        change.chain("forward", Some((FORWARD, PRIORITY)), vec![clamp, new().goto("refuse")]);
+        // Before the host's own rules for NAT, for example those for a VPN in 10.0.0.0/8.
+        let keep_source = vec![inside().load(&[SADDR]).nat(Nat::Source)];
+        change.typed_chain("postrouting", "nat", Some((POSTROUTING, PRIORITY)), keep_source);
         let entry = vec![
             local().jump("networks"),
             from_device(TUNNEL).within(DADDR, self.block).jump("networks"),

@@ -215,9 +215,14 @@ impl Overlay {
         Ok(Status { backend: host.config.backend, mtu: host.mtu, peers: tunnel.status()? })
     }
 
-    /// Tests what containers need within this host. None also while it has no bridge.
+    /// Tests what containers need within this host. None also while it has no bridge. The next
+    /// repair restores the rules that are missing within containers.
     pub fn check_host(&self, has_dns: bool) -> io::Result<Option<HostFault>> {
-        let probes = lock(&self.host).probes.clone();
+        let probes = {
+            let mut host = lock(&self.host);
+            host.nat.forget_removed();
+            host.probes.clone()
+        };
         probes.map_or(Ok(None), |probes| probes.check_host(self.block, has_dns))
     }
 

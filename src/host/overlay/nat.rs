@@ -13,18 +13,17 @@ use ipnet::Ipv4Net;
 use rustix::io::Errno;
 use rustix::net::netlink::NETFILTER;
 
-use crate::filter::{DADDR, DPORT, L4PROTO, OUTPUT, SADDR, TCP, UDP};
+use crate::filter::{DADDR, DPORT, L4PROTO, OUTPUT, POSTROUTING, SADDR, TCP, UDP};
 use crate::host::lock;
 use crate::links::{self, Binding};
 use crate::namespace::Namespace;
 use crate::netlink::{self, AF_INET, Attributes, NLM_F_DUMP, Payload};
-use crate::nftables::{NFPROTO_IPV4, Nat, Transaction, rule};
+use crate::nftables::{NFPROTO_IPV4, Nat, Transaction, rule, table_handle};
 use crate::types::{Config, ContainerProcess, Network, Services, node_address};
 
 /// For other containers of the node it has their address on the outside network, which is closed.
 const ENGINE_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 const LOOPBACK: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8);
-const POSTROUTING: u32 = 4;
 /// Before the engine's own rules.
 const PRIORITY: i32 = -110;
 const IPCTNL_MSG_CT_GET: u16 = 0x101;
@@ -47,6 +46,15 @@ pub(crate) struct ContainerNat {
 }
 
 impl ContainerNat {
+    /// Makes the next update restore the rules that a container has flushed.
+    pub(crate) fn forget_removed(&mut self) {
+        self.installed.retain(|_, (binding, _)| {
+            let namespace = binding.process.and_then(|one| Namespace::of_process(one.pid).ok());
+            namespace
+                .is_none_or(|one| !matches!(one.enter(|| table_handle(NFPROTO_IPV4)), Ok(None)))
+        });
+    }
+
     /// A container that can't be entered is tried again, and holds up no other.
     pub(crate) fn update(&mut self, config: &Config, networks: &[Network], bindings: &[Binding]) {
         let mut earlier = std::mem::take(&mut self.installed);

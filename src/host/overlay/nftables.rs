@@ -31,6 +31,8 @@ const REGISTER: u32 = 8;
 const NFT_META_MARK: u32 = 3;
 const NFT_SET_MAP: u32 = 8;
 const NFT_NG_RANDOM: u32 = 1;
+const NFT_RT_TCPMSS: u32 = 3;
+const TCPOPT_MSS: u8 = 2;
 const TYPE_MARK: u32 = 19;
 pub(crate) const TYPE_ADDRESS: u32 = 7;
 const ICMP_PORT_UNREACHABLE: u8 = 3;
@@ -68,7 +70,7 @@ impl Rule {
     }
 
     /// Concatenates the fields in consecutive registers.
-    fn load(mut self, fields: &[Field]) -> Self {
+    pub(crate) fn load(mut self, fields: &[Field]) -> Self {
         let mut register = REGISTER;
         for field in fields {
             let to = attrs().be32(1, register);
@@ -143,6 +145,18 @@ impl Rule {
             "nat",
             attrs().be32(1, which as u32).be32(2, NFPROTO_IPV4.into()).be32(3, REGISTER),
         )
+    }
+
+    /// Lowers the segment size in a SYN to what the routes in both directions allow.
+    pub(crate) fn clamp_mss(self) -> Self {
+        let register = || attrs().be32(1, REGISTER);
+        // DREG, KEY; SREG, DREG, OP, LEN, SIZE; TYPE, OFFSET, LEN, OP, SREG
+        self.push("rt", register().be32(2, NFT_RT_TCPMSS))
+            .push("byteorder", register().be32(2, REGISTER).be32(3, 1).be32(4, 2).be32(5, 2))
+            .push(
+                "exthdr",
+                attrs().bytes(2, &[TCPOPT_MSS]).be32(3, 2).be32(4, 2).be32(6, 1).be32(7, REGISTER),
+            )
     }
 
     /// With a reset of TCP, or else by ICMP.

@@ -52,6 +52,9 @@ pub struct NetworkPeer {
     /// Whether it answers tests of forwarding.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub probe: bool,
+    /// The node that it reports as unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub misses: Option<NodeName>,
 }
 
 /// One network; the same for all its nodes.

@@ -17,7 +17,7 @@ use super::client::Client as Engine;
 use super::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use super::networks::{self, NetworkAttachment};
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
-use crate::agent::runtime::{ListedTask, RuntimeError};
+use crate::agent::runtime::{ListedTask, Runtime, RuntimeError};
 use crate::model::job::SharedNetwork;
 
 /// The engine's network with the cluster's range.
@@ -92,6 +92,25 @@ impl Docker {
         }
         let overlay = self.settings.network.ready(order.key.alloc, address).await?;
         Ok(Some(ClusterMember { overlay, address }))
+    }
+
+    /// After `docker restart`, a container has a new network namespace. Binds its address, and ends
+    /// the tasks that are left in the old one, so that they start again.
+    pub(super) async fn reconnect(&self, owner: &TaskOwner, id: &str) -> Result<(), RuntimeError> {
+        let tasks = Runtime::list(self, owner).await?;
+        let alloc = tasks.iter().find(|task| task.handle == id).map(|task| task.key.alloc);
+        let Some(main) = running(&self.engine, id).await? else { return Ok(()) };
+        let started =
+            |found: &Value| found["State"]["StartedAt"].as_str()?.parse::<jiff::Timestamp>().ok();
+        for task in tasks.iter().filter(|task| Some(task.key.alloc) == alloc) {
+            if let Some(found) = running(&self.engine, &task.handle).await?
+                && found["HostConfig"]["NetworkMode"] == format!("container:{id}")
+                && started(&found) < started(&main)
+            {
+                super::config_files::signal(&self.engine, &task.handle, "SIGKILL").await?;
+            }
+        }
+        Ok(())
     }
 
     /// Binds containers that were restarted by hand, or whose agent ended during their start.

@@ -280,7 +280,8 @@ impl Runtime for Docker {
         self.warm.notify(sink.clone());
         async move {
             // Without this filter, the events of health checks would flood the stream.
-            let filters = [("type", &["container"][..]), ("event", &["die", "destroy"][..])];
+            let filters =
+                [("type", &["container"][..]), ("event", &["die", "destroy", "restart"][..])];
             let own: BTreeMap<_, _> = owned_by(owner, &filters).into_iter().collect();
             // Adopted containers don't have orch's labels, so they are found by Mesos' own.
             let mut taken = own.clone();
@@ -297,6 +298,12 @@ impl Runtime for Docker {
             while let Some((event, taken)) = events.next().await {
                 let event = event.map_err(|e| RuntimeError::Unavailable(text(&e)))?;
                 let Some(actor) = event.actor else { continue };
+                if let Some(id) =
+                    actor.id.as_ref().filter(|_| event.action.as_deref() == Some("restart"))
+                    && let Err(error) = self.reconnect(owner, id).await
+                {
+                    tracing::warn!(id, %error, "a restarted container may lack its network");
+                }
                 let notice = if taken {
                     actor.id.map(RuntimeNotice::Container)
                 } else {

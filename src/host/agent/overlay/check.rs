@@ -33,7 +33,9 @@ pub(super) fn explain(check: PathCheck, peer: &NetworkPeer) -> Result<Duration, 
             format!("no handshake; a firewall may block UDP to {endpoint}, or the agent is down")
         }
         PathCheck::NoReply => {
-            format!("no reply; UDP to {endpoint} no longer passes, or its host drops ICMP")
+            format!(
+                "no reply; UDP to {endpoint} no longer passes, the agent is down, or its host drops ICMP"
+            )
         }
         PathCheck::LargePacketsLost { largest, mtu } => format!(
             "packets over {largest} bytes are lost (MTU {mtu}); lower the MTU of the route to {}",

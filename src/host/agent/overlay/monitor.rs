@@ -16,7 +16,10 @@ use super::handle::{ClusterNetwork, DataPath};
 use super::node::{FAILURE_HOLD, set_attribute};
 use crate::clock::SharedClock;
 use crate::model::cluster_network::topology::{NetworkPeer, NodeTopology};
-use crate::model::cluster_network::{AddressBlock, FAULT_ATTRIBUTE, UNREACHABLE_ATTRIBUTE};
+use crate::model::cluster_network::{
+    AddressBlock, FAULT_ATTRIBUTE, UNREACHABLE_ATTRIBUTE, UNREACHABLE_PREFIX,
+};
+use crate::model::name::NodeName;
 use crate::model::node::NodeSpec;
 
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -46,7 +49,8 @@ pub(super) async fn run(
         let path = network.path.borrow().clone();
         let finding = match path {
             DataPath::Running(overlay, topology) => {
-                test(network, overlay, &topology, &mut failing, clock.random()).await
+                let own = spec.borrow().name.clone();
+                test(network, overlay, (&own, &topology), &mut failing, clock.random()).await
             }
             // Without members it can't test, and would get new ones at once.
             _ if spec.borrow().network_fault().is_some()
@@ -72,7 +76,7 @@ pub(super) async fn run(
 async fn test(
     network: &ClusterNetwork,
     overlay: Arc<Overlay>,
-    topology: &NodeTopology,
+    (own, topology): (&NodeName, &NodeTopology),
     failing: &mut BTreeSet<AddressBlock>,
     random: u64,
 ) -> Option<Finding> {
@@ -105,12 +109,14 @@ async fn test(
             results.push((peer, check));
         }
     }
-    judge(&results)
+    judge(own, &results)
 }
 
-fn judge(results: &[(&NetworkPeer, PathCheck)]) -> Option<Finding> {
+fn judge(own: &NodeName, results: &[(&NetworkPeer, PathCheck)]) -> Option<Finding> {
     let is_silent = |check| matches!(check, PathCheck::NoHandshake | PathCheck::NoReply);
-    if results.len() > 1 && results.iter().all(|(_, check)| is_silent(*check)) {
+    // Peers that are down are silent too, but report nothing.
+    let is_missed = results.iter().any(|(peer, _)| peer.misses.as_ref() == Some(own));
+    if is_missed && results.len() > 1 && results.iter().all(|(_, check)| is_silent(*check)) {
         let why = "it reaches none of its peers; allow UDP from and to its --network-port";
         return Some(Finding::Own(why.to_owned()));
     }
@@ -120,7 +126,7 @@ fn judge(results: &[(&NetworkPeer, PathCheck)]) -> Option<Finding> {
     }
     results.iter().find_map(|(peer, check)| {
         let why = explain(*check, peer).err()?;
-        Some(Finding::Path(format!("does not reach {}: {why}", peer.node)))
+        Some(Finding::Path(format!("{UNREACHABLE_PREFIX}{}: {why}", peer.node)))
     })
 }
 
@@ -138,7 +144,10 @@ mod tests {
             tunnel: Tunnel { port: 7402, key: [0; 32], next_key: None },
             proxy: false,
             probe: true,
+            misses: "n1".parse().ok(),
         };
+        let silent = [(&peer, NoReply); 2];
+        assert!(matches!(judge(&"n3".parse().unwrap(), &silent), Some(Finding::Path(_))));
         let works = PathCheck::Ok { round_trip: Duration::ZERO, mtu: 1420 };
         for (checks, is_own) in [
             (&[][..], None),
@@ -150,7 +159,8 @@ mod tests {
             (&[NoReply, NotForwardedHere], Some(true)),
         ] {
             let results: Vec<_> = checks.iter().map(|check| (&peer, *check)).collect();
-            let found = judge(&results).map(|finding| matches!(finding, Finding::Own(_)));
+            let found = judge(&"n1".parse().unwrap(), &results)
+                .map(|finding| matches!(finding, Finding::Own(_)));
             assert_eq!(found, is_own, "{checks:?}");
         }
     }

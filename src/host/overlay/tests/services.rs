@@ -123,3 +123,22 @@ fn the_first_and_last_address_of_the_range_can_be_probes() {
     let overlay = host.start(&Topology::default()).unwrap();
     assert_eq!(host.namespace.enter(|| overlay.check_host(false)).unwrap(), None);
 }
+
+#[test]
+fn other_rules_of_a_host_or_a_container_break_no_connection() {
+    let mut c = Cluster::start();
+    for host in [0, 1] {
+        sh(c.at(host, 1).0, "iptables -t nat -A POSTROUTING -s 10.80.0.0/16 -j MASQUERADE");
+        sh(c.at(host, 1).0, "iptables -A OUTPUT -p icmp -j DROP; ip link set eth0 mtu 1400");
+        c.on(host, Overlay::repair);
+    }
+    connect(c.at(0, 2), c.at(1, 2));
+    connect(c.at(0, 2), c.at(0, 3));
+    let _resident = c.open(2);
+    let _listener = c.at(1, 3).0.enter(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 80))).unwrap();
+    c.serve_by(&[(1, 3)]);
+    sh(c.at(0, 2).0, "nft flush ruleset");
+    assert!(c.is_refused(2, SERVICE));
+    c.on(0, |overlay| overlay.check_host(false).and_then(|_| overlay.repair()));
+    c.call(2, SERVICE).unwrap();
+}

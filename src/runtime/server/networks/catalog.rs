@@ -246,7 +246,8 @@ impl NetworkCatalog {
             let Some((host, tunnel)) = host.zip(state.tunnel(name)) else { continue };
             let probe =
                 state.node(name).is_some_and(|node| node.attributes.contains_key(VIP_ATTRIBUTE));
-            let peer = NetworkPeer { node: name.clone(), host, tunnel, proxy, probe };
+            let misses = state.node(name).and_then(|node| node.unreachable_peer());
+            let peer = NetworkPeer { node: name.clone(), host, tunnel, proxy, probe, misses };
             let same = old.remove(&row.block).filter(|old| **old == peer);
             changes.peers.extend(same.is_none().then_some(row.block));
             self.peers.insert(row.block, same.unwrap_or_else(|| Arc::new(peer)));
