@@ -13,7 +13,7 @@ const BUILD: &str = include_str!("../../config/examples/pipeline/build.sh");
 const TITLE: &str = include_str!("../../config/examples/pipeline/title.txt");
 const LOGIN: &str = "ada:password-of-the-pipeline";
 
-/// An artifact has a directory where the repository has a link.
+/// An artifact has a directory where the repository has a link, and a user writes to its checkout.
 const LINKS: &str = r#"
 job: links
 trigger: { push: code }
@@ -24,6 +24,11 @@ steps:
     image: IMAGE
     checkout: true
     run: test -L up && test -f title.txt && test -f out/made && test ! -e /etc/made
+  write:
+    image: IMAGE
+    user: "1234"
+    checkout: true
+    run: mkdir build deploy/build && echo more >>title.txt
 "#;
 
 /// The URL of a webhook, and what is posted to it.

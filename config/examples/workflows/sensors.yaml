@@ -50,6 +50,7 @@ steps:
     image: busybox:1.37
     # The files of each cell of `collect` are in a directory of their own.
     run: |
+      echo "summing up the readings of $ORCH_TRIGGER_DATE"
       cat collect/*/readings.csv | sort -t, -k2 -rn > all.csv
       awk -F, -v limit=${{ inputs.limit }} '
         { sum += $2; warm += ($2 > limit); rows = rows "<tr" ($2 > limit ? " class=warm" : "") "><td>" $1 "<td>" $2 }

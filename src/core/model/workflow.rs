@@ -245,10 +245,15 @@ pub struct Step {
 }
 
 impl Step {
+    /// Its gate, if that is an approval.
+    pub fn approval(&self) -> Option<&Gate> {
+        let StepAction::Gate(gate) = &self.action else { return None };
+        matches!(gate.awaits, GateCondition::Approve { .. }).then_some(gate)
+    }
+
     /// Whether it is an approval that its own condition can skip.
     pub fn is_optional_approval(&self) -> bool {
-        let is_approval = |gate: &Gate| matches!(gate.awaits, GateCondition::Approve { .. });
-        self.when.is_some() && matches!(&self.action, StepAction::Gate(gate) if is_approval(gate))
+        self.when.is_some() && self.approval().is_some()
     }
 
     /// Whether it can start a job more than once, which therefore has to be a workflow.
@@ -347,7 +352,7 @@ pub enum RequiredOutcome {
     Failed,
     /// It has ended, whatever the result.
     Ended,
-    /// It has succeeded, and was not skipped.
+    /// It has succeeded and was not skipped, nor was an approval in its runs after a timeout.
     Passed,
 }
 

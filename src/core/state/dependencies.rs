@@ -14,6 +14,7 @@ use crate::model::dependency::{find_cycle, format_cycle, has_cycle};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::work::WorkMeter;
+use crate::state::format::FOURTH;
 
 impl State {
     /// The jobs that need this one: they depend on it, or run with it.
@@ -108,6 +109,12 @@ impl State {
             }
             self.join_group(&id, job.spec());
             self.index_avoid_rules(&id, job.spec());
+            let earlier = before.as_ref().and_then(|before| before.workflow.as_ref());
+            if let Some((before, now)) = earlier.zip(job.spec().workflow.as_ref())
+                && self.format() >= FOURTH
+            {
+                self.budgets.remove_outdated(&id, before, now);
+            }
         }
         self.jobs.insert(id, job);
     }

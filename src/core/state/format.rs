@@ -50,7 +50,8 @@ pub const THIRD: u32 = 3;
 /// faults of nodes; canaries that grow with their share, and checks that fail while paused;
 /// `metrics.job`; PagerDuty, filters of receivers and silences, and inhibition by receiver; roles
 /// of format 2 that gain the permissions of format 3; service addresses, and keys that lost nodes
-/// announce again; `prefix_redirects` and `allow_preflight`.
+/// announce again; `prefix_redirects` and `allow_preflight`; times that events and messages pass on,
+/// approvals that started runs have skipped, bounds on learned estimates, and older failed runs.
 pub const FOURTH: u32 = 4;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = FOURTH;

@@ -68,7 +68,10 @@ impl Render for Reason {
             Self::BudgetExhausted { budget, spent, estimate, limit } => {
                 let next = match estimate {
                     0 => String::new(),
-                    _ => format!(", and the next step has an estimate of {}", Amount(*estimate)),
+                    _ => format!(
+                        ", and the next step has an estimate of {}; if it needs less, set its estimate",
+                        Amount(*estimate)
+                    ),
                 };
                 let (spent, limit) = (Amount(*spent), Amount(*limit));
                 format!("the budget for {budget} is exhausted: {spent} of {limit} spent{next}")

@@ -10,6 +10,7 @@ pub mod chunks;
 pub mod content;
 pub mod fetched;
 pub mod index;
+pub mod owner;
 pub mod pattern;
 pub mod volume;
 pub mod volume_directory;

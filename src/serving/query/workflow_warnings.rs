@@ -1,13 +1,19 @@
 //! Warnings about a workflow at submission that depend on other jobs, variables and the cluster.
 
-use crate::limits::CHECK_WORK_MS;
+use std::collections::BTreeMap;
+
+use crate::limits::{CHECK_WORK_MS, RUN_DEPTH_MAX};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
+use crate::model::privileges::host_privileges;
 use crate::model::schedule::Schedule;
 use crate::model::source::SourceId;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::budget::COST;
-use crate::model::workflow::{Gate, GateCondition, JobEvent, StepAction, TriggerEvent, Workflow};
+use crate::model::workflow::{
+    Gate, GateCondition, JobEvent, JobStep, RequiredOutcome, StepAction, TimeoutAction,
+    TriggerEvent, Workflow,
+};
 use crate::query::prices::prices;
 use crate::state::State;
 use crate::state::runs::check_set;
@@ -45,6 +51,7 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
             found.push(format!("trigger.push: there is no source {source} yet; put it"));
         }
     }
+    found.extend(skipped_approvals(workflow, &find).into_iter().take(WARNINGS_SHOWN));
     found.extend(missing_output(workflow, &find));
     found.extend(of_triggers(workflow, &find).take(WARNINGS_SHOWN));
     found.into_iter().map(|text| format!("job {id}: {text}")).chain(of_topic).collect()
@@ -63,7 +70,9 @@ fn of_steps<'f>(
                 Some(target) if step.repeats_job() && target.workflow.is_none() => {
                     format!("job: {} is no workflow; remove matrix and retry", starts.job)
                 }
-                Some(target) => check_set(starts, target).err()?,
+                Some(target) => check_set(starts, target)
+                    .err()
+                    .or_else(|| forbidden_set(state, starts, target))?,
                 None => format!("job: there is no job {} yet; submit it before a run", starts.job),
             },
             StepAction::Gate(Gate { awaits: GateCondition::Approve { from, .. }, .. })
@@ -75,6 +84,94 @@ fn of_steps<'f>(
         };
         Some(format!("{}{why}", workflow.path_of(step)))
     })
+}
+
+/// A `set` that a cluster with tokens refuses, since it would borrow the powers of the job.
+fn forbidden_set(state: &State, step: &JobStep, target: &JobSpec) -> Option<String> {
+    if state.access().signer().is_none() || target.workflow.is_some() {
+        return None;
+    }
+    let key = step.set.keys().find(|key| *key != "replicas")?;
+    let mut powers = host_privileges(target);
+    if state.ownership().is_active() {
+        powers.extend(state.powers_of_new(target));
+    }
+    let identity = target.has_identity().then(|| "has an identity".to_owned());
+    let what = powers.first().map(ToString::to_string).or(identity)?;
+    Some(format!(
+        "set.{key}: job {} {what}, so that the step will fail; change {key} in the job's own file",
+        step.job
+    ))
+}
+
+/// How a workflow, with those that it starts, can succeed without one of its approvals.
+#[derive(Debug, Clone, Copy, Default)]
+struct ApprovalSkips {
+    by_timeout: bool,
+    by_condition: bool,
+}
+
+impl ApprovalSkips {
+    fn of(
+        job: &JobName,
+        depth: u8,
+        find: JobLookup<'_>,
+        known: &mut BTreeMap<JobName, Self>,
+    ) -> Self {
+        let mut skips = Self::default();
+        if depth > RUN_DEPTH_MAX || known.contains_key(job) {
+            return known.get(job).copied().unwrap_or_default();
+        }
+        // Workflows may start each other.
+        known.insert(job.clone(), skips);
+        let workflow = find(job).and_then(|job| job.workflow.as_ref());
+        for step in workflow.iter().flat_map(|workflow| &workflow.steps) {
+            let inner = match &step.action {
+                StepAction::Job(starts) => Self::of(&starts.job, depth + 1, find, known),
+                _ => Self::default(),
+            };
+            let skips_late = step.approval().is_some_and(|it| it.otherwise == TimeoutAction::Skip);
+            skips.by_timeout |= inner.by_timeout || skips_late;
+            skips.by_condition |= inner.by_condition || step.is_optional_approval();
+        }
+        known.insert(job.clone(), skips);
+        skips
+    }
+}
+
+/// Steps and triggers that follow another workflow even if that has skipped an approval.
+fn skipped_approvals(workflow: &Workflow, find: JobLookup<'_>) -> Vec<String> {
+    let (mut known, mut found) = (BTreeMap::new(), Vec::new());
+    let needs =
+        workflow.steps.iter().flat_map(|step| step.needs.iter().map(move |need| (step, need)));
+    for (step, need) in needs {
+        let needed = &workflow.steps[usize::from(need.step)];
+        let StepAction::Job(JobStep { job, .. }) = &needed.action else { continue };
+        let (skips, name) = (ApprovalSkips::of(job, 0, find, &mut known), &needed.name);
+        let why = match need.until {
+            _ if found.len() == WARNINGS_SHOWN => break,
+            RequiredOutcome::Succeeded if skips.by_timeout => {
+                format!("after its timeout; write needs: {{ {name}: passed }} to require it")
+            }
+            RequiredOutcome::Passed if skips.by_condition => {
+                "by its when; to require it, move the approval into this workflow".to_owned()
+            }
+            _ => continue,
+        };
+        let (path, step) = (workflow.path_of(step), &step.name);
+        found.push(format!("{path}needs: {step} also runs if {job} skips an approval {why}"));
+    }
+    for trigger in &workflow.triggers {
+        if let TriggerEvent::Job { job, event: JobEvent::Completed } = &trigger.on
+            && ApprovalSkips::of(job, 0, find, &mut known).by_timeout
+        {
+            found.push(format!(
+                "trigger.event: {job} also completes if it skips an approval after its timeout; \
+                 use else: fail in that gate to require it"
+            ));
+        }
+    }
+    found
 }
 
 /// The first output that a step reads of a job that does not have it.

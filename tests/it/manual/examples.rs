@@ -5,7 +5,9 @@ use clap::error::ErrorKind;
 use orch::jobfile::{Format, read, read_policies};
 use pulldown_cmark::Event;
 
-use super::{documents, none};
+use super::{Document, documents, none};
+use crate::support::Cluster;
+use crate::support::git_server::GitServer;
 
 /// Blocks of these languages have commands in lines that begin with a prompt.
 const WITH_PROMPTS: &str = "console";
@@ -195,6 +197,60 @@ fn job_files_read() {
     }
     none(&faults);
     assert!(files > 5, "only {files} job files were found");
+}
+
+/// The pages on workflows and sources.
+const SUBMITTED_PAGES: [&str; 9] = [
+    "workflows",
+    "steps",
+    "pipelines",
+    "budgets",
+    "step-cache",
+    "topic-jobs",
+    "source-files",
+    "sources",
+    "previews",
+];
+
+/// The cluster has no nodes, so that no task of an example runs.
+#[test]
+fn examples_of_workflows_and_sources_are_accepted() {
+    let (cluster, git) = (Cluster::start(1), GitServer::start());
+    let paths = ["deploy/README", "envs/prod/README", "envs/staging/README"];
+    git.commit("Add the directories", &paths.map(|path| (path, "")));
+    cluster.orch(&["project", "create", "shop"]).ok();
+    let (mut faults, mut submitted) = (Vec::new(), 0);
+    for page in SUBMITTED_PAGES {
+        for (language, text, line) in Document::read(format!("src/manual/{page}.md")).blocks() {
+            let mut submit = |arguments: &[&str]| {
+                let output = cluster.orch(arguments);
+                submitted += 1;
+                if output.code != 0 {
+                    faults.push(format!("{page}.md:{line}: {output}"));
+                }
+            };
+            if language == "yaml" {
+                submit(&["run", "--detach", &cluster.job_file(&text)]);
+            } else if text.starts_with("variables:") {
+                git.commit("Add variables", &[("variables/all.yaml", text.as_str())]);
+                submit(&["source", "put", "vars", "--git", &git.url, "--path", "variables"]);
+            }
+            // The other commands need runs and commits that the page only assumes.
+            let language = if language.is_empty() { SCRIPT } else { language.as_str() };
+            for (_, mut words) in commands(language, &text, line) {
+                if let Some(at) = words.iter().position(|word| word == "--git") {
+                    words[at + 1].clone_from(&git.url);
+                }
+                let words: Vec<_> = words[1..].iter().map(String::as_str).collect();
+                if let ["source" | "var", "put", ..] | ["project", "create" | "set", ..] = words[..]
+                {
+                    submit(&words);
+                }
+            }
+        }
+    }
+    none(&faults);
+    assert!(submitted >= 20, "only {submitted} examples were found");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod patterns;
 mod results;
 mod step_options;
 mod steps;
+mod submission;
 mod triggers;
 
 use serde_json::Value;

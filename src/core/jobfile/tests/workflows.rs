@@ -166,3 +166,25 @@ fn likely_mistakes_get_a_warning() {
         assert_eq!(check(&format!("{BEFORE}  it: {{ {keys} }}")), Ok(String::new()), "{keys}");
     }
 }
+
+#[test]
+fn a_scheduled_cached_step_without_a_date_gets_a_warning() {
+    let warns = |keys: &str| {
+        let trigger = "trigger: { every: 24h, inputs: { day: '${{ trigger.date }}' } }";
+        let file = format!("inputs: {{ day: string }}\n{trigger}\nsteps: {{ it: {{ {keys} }} }}");
+        check(&file).unwrap().contains("steps.it.cache: the step mentions no date")
+    };
+    assert!(warns("cache: true, run: ./load.sh"));
+    assert!(warns(r#"cache: true, run: ./load.sh, when: 'trigger.date != ""'"#));
+    assert!(!warns("run: ./load.sh"));
+    for date in ["$ORCH_TRIGGER_DATE", "${{ trigger.time }}", "${{ inputs.day }}"] {
+        assert!(!warns(&format!("cache: true, run: './load.sh {date}'")), "{date}");
+    }
+}
+
+#[test]
+fn passed_of_an_approval_that_continues_gets_a_warning() {
+    let steps = "ok: { gate: approve, else: continue }, it: { needs: { ok: passed }, command: x }";
+    let found = check(&format!("steps: {{ {steps} }}")).unwrap();
+    assert!(found.contains("it also runs if nobody answers ok"), "{found}");
+}

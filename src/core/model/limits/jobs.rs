@@ -163,6 +163,8 @@ pub const RUNS_ACTIVE_MAX: usize = 100_000;
 pub const TOPIC_RUNS_ACTIVE_MAX: usize = 100;
 /// Ended runs that are kept of each workflow.
 pub const RUNS_KEPT_PER_JOB: usize = 100;
+/// Older failed runs that are kept of each workflow besides those.
+pub const FAILED_RUNS_KEPT_PER_JOB: usize = 100;
 /// Cells of a cached step that are looked up in one command. Internal.
 pub const CACHE_LOOKUP_CELLS_MAX: usize = 100;
 /// Entries that are kept of the ledger of a run.

@@ -21,12 +21,14 @@ impl Workflow {
         let order = self.order();
         let all = self.steps.iter().flat_map(|step| {
             let mut found = self.skipped_approvals(step);
+            found.extend(self.unanswered_approval(step));
             found.extend(self.expression_warnings(step));
             found.extend(self.same_artifacts(step, &order));
             found.extend(matrix_warning(step));
             if let StepAction::Task(task) = &step.action {
                 found.extend(task_warnings(task));
                 found.extend(script_warnings(task));
+                found.extend(self.cache_without_date(step, task));
                 found.extend(retry_warning(step, task));
             }
             found.dedup();
@@ -52,6 +54,55 @@ impl Workflow {
             )
         };
         needed.filter(|needed| needed.is_optional_approval()).map(warning).collect()
+    }
+
+    /// `passed` of an approval that continues without an answer. With `when`, it has another use.
+    fn unanswered_approval(&self, step: &Step) -> Option<String> {
+        let strict = step.needs.iter().filter(|need| need.until == RequiredOutcome::Passed);
+        let Step { name, .. } =
+            strict.map(|need| &self.steps[usize::from(need.step)]).find(|needed| {
+                needed.when.is_none()
+                    && needed.approval().is_some_and(|it| it.otherwise == TimeoutAction::Continue)
+            })?;
+        Some(format!(
+            "needs: {} also runs if nobody answers {name}, which has else: continue; use else: skip \
+             to require the approval",
+            step.name
+        ))
+    }
+
+    /// A cached step that is the same for all times of a schedule.
+    fn cache_without_date(&self, step: &Step, task: &TaskStep) -> Option<String> {
+        task.cache?;
+        self.schedules().next()?;
+        let is_time = |path: &[&str]| matches!(path, ["trigger", "date" | "time" | "at_ms", ..]);
+        let has_time = |value: &Value| {
+            let mut found = false;
+            value.each_text(&mut |text| {
+                let all = text::expressions(text).unwrap_or_default();
+                found |= all.iter().flat_map(|one| one.references()).any(|path| is_time(&path));
+            });
+            found
+        };
+        let is_dated = |path: &[&str]| match path {
+            ["inputs", name, ..] => self
+                .schedules()
+                .any(|(_, trigger, _)| trigger.inputs.get(*name).is_some_and(has_time)),
+            _ => is_time(path),
+        };
+        let in_key = step.expressions().into_iter();
+        let in_key = in_key.filter(|(field, _)| !matches!(field.as_str(), "when" | "concurrency"));
+        let expressions: Vec<_> = in_key.flat_map(|(_, all)| all.unwrap_or_default()).collect();
+        let texts = task.spec.tasks.iter().flat_map(|one| {
+            one.entrypoint.iter().flatten().chain(&one.command).chain(one.environment.values())
+        });
+        let mentions = texts.chain(&task.run).any(|text| text.contains("ORCH_TRIGGER_"))
+            || expressions.iter().flat_map(|one| one.references()).any(|path| is_dated(&path));
+        (!mentions).then(|| {
+            "cache: the step mentions no date, so that $ORCH_TRIGGER_DATE is not set and scheduled \
+             runs can share one result; if it depends on the date, add $ORCH_TRIGGER_DATE to run"
+                .to_owned()
+        })
     }
 
     fn expression_warnings(&self, step: &Step) -> Vec<String> {

@@ -10,8 +10,9 @@ use crate::limits::RUN_DEPTH_MAX;
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
-use crate::model::workflow::budget::{Amounts, Budget, BudgetPeriod};
+use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod};
 use crate::state::State;
+use crate::state::format::FOURTH;
 use crate::state::runs::Run;
 
 /// The threshold that stands for a limit that has stopped a step.
@@ -167,6 +168,32 @@ impl State {
         })
     }
 
+    /// Lowers a learned estimate so that a first attempt can start, since only attempts correct it:
+    /// to each limit, and to what is left of one that would fail the run.
+    fn cap_learned(&self, estimate: &mut Amounts, id: &RunId, step: u16) {
+        let accounts = self.accounts_of(id, step);
+        let spent = |id: &AccountId, name: &str| {
+            self.budgets.accounts.get(id).map_or(0, |account| account.spent.get(name).0)
+        };
+        let mut of_step = None;
+        for account in &accounts {
+            // The account of a step comes before that of its run.
+            of_step = match account {
+                AccountId::Run(_, Some(_)) => Some(account),
+                AccountId::Run(_, None) => of_step,
+                AccountId::Project(..) | AccountId::Workflow(_) => None,
+            };
+            let Some(budget) = self.budget_of(account) else { continue };
+            for (name, amount) in &mut estimate.0 {
+                let Some(limit) = budget.limits.0.get(name) else { continue };
+                let is_first = !budget.waits && of_step.is_some_and(|id| spent(id, name) == 0);
+                let left = limit.0.saturating_sub(if is_first { spent(account, name) } else { 0 });
+                // An estimate of 0 would fit into a budget of which nothing is left.
+                *amount = Amount(amount.0.min(left.max(1)));
+            }
+        }
+    }
+
     /// What an attempt is expected to spend: its `estimate`, or else the most of the last attempts.
     pub(crate) fn estimate_of(&self, id: &RunId, step: u16) -> Amounts {
         let mut estimate = Amounts::default();
@@ -174,6 +201,9 @@ impl State {
         let name = &run.workflow.steps[usize::from(step)].name;
         let recent = self.budgets.recent.get(&id.job).and_then(|steps| steps.get(name));
         recent.into_iter().flatten().for_each(|spent| estimate.raise_to(spent));
+        if self.format() >= FOURTH && !estimate.is_empty() {
+            self.cap_learned(&mut estimate, id, step);
+        }
         if let Some(own) = run.workflow.budgets.as_ref().and_then(|all| all.estimates.get(name)) {
             estimate.0.extend(own.0.clone());
         }

@@ -1,5 +1,6 @@
 //! The rows of budgets: accounts, meters, waiting cells, and the history of spending.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -177,6 +178,15 @@ impl BudgetTable {
         if steps.len() > 2 * STEPS_MAX {
             let mut all = std::mem::take(steps);
             steps.extend(of.steps.iter().filter_map(|step| all.remove_with_key(&step.name)));
+        }
+    }
+
+    /// Removes what was learned of the steps that differ in a new version of a workflow.
+    pub(crate) fn remove_outdated(&mut self, job: &JobId, before: &Workflow, now: &Workflow) {
+        let Some(recent) = self.recent.get_mut(job) else { return };
+        let actions: BTreeMap<_, _> = now.steps.iter().map(|it| (&it.name, &it.action)).collect();
+        for step in before.steps.iter().filter(|it| actions.get(&it.name) != Some(&&it.action)) {
+            recent.remove(&step.name);
         }
     }
 

@@ -7,10 +7,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::run::cells_of;
+use super::run_time::add_time_text;
 use super::{Cell, Run, StepState, TriggerKey};
 use crate::limits::{
-    CONCURRENCY_GROUP_BYTES_MAX, LARGE_RUN_CELLS, MATRIX_CELLS_MAX, MESSAGE_BYTES_MAX,
-    RUN_DEPTH_MAX,
+    CONCURRENCY_GROUP_BYTES_MAX, FAILED_RUNS_KEPT_PER_JOB, LARGE_RUN_CELLS, MATRIX_CELLS_MAX,
+    MESSAGE_BYTES_MAX, RUN_DEPTH_MAX,
 };
 use crate::model::allocation::StopReason;
 use crate::model::expression::{Scope, Value, text};
@@ -26,6 +27,7 @@ use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::cost;
 use crate::state::event::{Event, RunEvent};
+use crate::state::format::FOURTH;
 
 /// Whether a step can start.
 enum StepReadiness {
@@ -407,9 +409,12 @@ impl ApplyContext<'_> {
         let number = Some(run.id.number).filter(|_| self.state.is_bounded());
         self.defer(FollowUp::Ended(run.id.job.clone(), number));
         // Otherwise the failures of runs that start each other would never end.
-        if let Some((source, details)) =
+        if let Some((source, mut details)) =
             TriggerKey::of_run(run).filter(|_| run.depth <= RUN_DEPTH_MAX)
         {
+            if let Some(time) = self.state.passed_time(run) {
+                add_time_text(&mut details, &time);
+            }
             self.queue_triggers(source, details, run.depth + 1);
         }
     }
@@ -417,7 +422,10 @@ impl ApplyContext<'_> {
     /// Expires the oldest runs beyond the limits, after the end of a run of this job.
     pub(super) fn expire_old_runs(&mut self, job: &JobId) {
         let is_bounded = self.state.is_bounded();
-        while let Some(id) = self.state.runs.expired(job, is_bounded) {
+        let failed_max = if self.state.format() >= FOURTH { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
+        loop {
+            self.work.add_each(self.state.runs.old_runs(job).min(failed_max), cost::LOOKUP);
+            let Some(id) = self.state.runs.expired(job, is_bounded, failed_max) else { return };
             // The step that has started it has yet to see its end.
             if is_bounded && !self.state.runs.parents_of(&id.job, Some(id.number)).is_empty() {
                 return;
@@ -488,10 +496,15 @@ fn step_readiness(run: &Run, index: u16, step: &Step) -> StepReadiness {
     if run.paused || waits() {
         return StepReadiness::NotYet;
     }
+    let lacks_approval = |need: &StepDependency| {
+        need.until == RequiredOutcome::Passed && run.steps[usize::from(need.step)].lacks_approval
+    };
     let is_met = |need: &&StepDependency| match (need.until, status(need)) {
         (RequiredOutcome::Ended, _) => true,
         (RequiredOutcome::Failed, status) => status == StepStatus::Failed,
-        (RequiredOutcome::Passed, status) => status == StepStatus::Succeeded,
+        (RequiredOutcome::Passed, status) => {
+            status == StepStatus::Succeeded && !lacks_approval(need)
+        }
         (RequiredOutcome::Succeeded, StepStatus::Failed) => {
             run.workflow.steps[usize::from(need.step)].allow_failure
         }
@@ -503,8 +516,12 @@ fn step_readiness(run: &Run, index: u16, step: &Step) -> StepReadiness {
         None => StepReadiness::Now,
         Some(need) => {
             let name = &run.workflow.steps[usize::from(need.step)].name;
-            let why = Reason::NeedUnmet { step: name.as_str().into(), status: status(need) };
-            StepReadiness::Never(StepStatus::Unneeded, why)
+            let (step, status) = if lacks_approval(need) {
+                (format!("an approval in {name}").into(), StepStatus::Skipped)
+            } else {
+                (name.as_str().into(), status(need))
+            };
+            StepReadiness::Never(StepStatus::Unneeded, Reason::NeedUnmet { step, status })
         }
     }
 }

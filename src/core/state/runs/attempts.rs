@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Run;
-use crate::limits::{LOST_ATTEMPTS_MAX, RUN_VALUES_BYTES_MAX, STEP_ALLOCATIONS_KEPT};
+use crate::limits::{
+    FAILED_RUNS_KEPT_PER_JOB, LOST_ATTEMPTS_MAX, RUN_VALUES_BYTES_MAX, STEP_ALLOCATIONS_KEPT,
+};
 use crate::model::allocation::{
     AllocStatus, Allocation, Desired, Grant, Health, StopReason, TaskState,
 };
@@ -21,6 +23,7 @@ use crate::model::time::Millis;
 use crate::model::work;
 use crate::model::workflow::{Step, StepAction, StepFailure, TaskStep};
 use crate::state::apply::ApplyContext;
+use crate::state::format::FOURTH;
 use crate::state::images::ImagePins;
 use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
@@ -77,9 +80,7 @@ impl ApplyContext<'_> {
         }
         self.count_placement(&row.job, &task.spec, &row.node);
         let home = self.state.data_node(&row.job, &task.spec, row.index).ok()?;
-        if home.is_some_and(|home| *home != row.node)
-            && self.state.format() >= crate::state::format::FOURTH
-        {
+        if home.is_some_and(|home| *home != row.node) && self.state.format() >= FOURTH {
             return None;
         }
         let (reserved, reserved_ports, ports) =
@@ -386,19 +387,24 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Expires the oldest attempts of a workflow; agents keep their output for longer.
+    /// Expires the oldest attempts of a workflow, except for some failed ones; agents keep their
+    /// output for longer.
     fn expire_old_attempts(&mut self, job: &JobId) {
         if self.state.ended_count(job) <= STEP_ALLOCATIONS_KEPT {
             return;
         }
         let counted = |_: &&Arc<Allocation>| self.work.add(cost::LOOKUP);
-        let oldest = self
-            .state
-            .allocs_of(job)
-            .inspect(counted)
-            .find(|alloc| alloc.ended())
-            .map(|alloc| alloc.id);
-        if let Some(oldest) = oldest {
+        let failed_max = if self.state.format() >= FOURTH { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
+        let (mut first, mut oldest) = (None, None);
+        let ended = self.state.allocs_of(job).inspect(counted).filter(|alloc| alloc.ended());
+        for alloc in ended.take(failed_max + 1) {
+            first = first.or(Some(alloc.id));
+            if alloc.status != AllocStatus::Failed {
+                oldest = Some(alloc.id);
+                break;
+            }
+        }
+        if let Some(oldest) = oldest.or(first) {
             self.expire_alloc(oldest);
         }
     }

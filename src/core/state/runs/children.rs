@@ -21,6 +21,7 @@ use crate::model::work;
 use crate::model::workflow::{JobStep, StepAction, StepCache, StepFailure};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
+use crate::state::format::FOURTH;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
 
 /// The outcome of a job that a step has started; none while it runs.
@@ -303,6 +304,12 @@ impl ApplyContext<'_> {
                 let child = run.cell(index, at).and_then(|cell| cell.child.as_ref());
                 let child = child.and_then(|(id, number)| self.state.child_run(run, id, *number));
                 let outputs = child.map(|child| child.outputs.clone()).unwrap_or_default();
+                if let Some(child) = child.filter(|_| self.state.format() >= FOURTH) {
+                    self.work.add_each(child.steps.len(), cost::SCAN);
+                    if child.has_skipped_approval() {
+                        Arc::make_mut(&mut run.steps[usize::from(index)]).lacks_approval = true;
+                    }
+                }
                 if !outputs.is_empty() {
                     self.change_cell(run, index, at, |cell| cell.outputs = outputs);
                 }

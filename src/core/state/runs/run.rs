@@ -170,6 +170,9 @@ pub struct StepState {
     /// Its gate was rejected in some round, so that only an answer can pass it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_rejected: bool,
+    /// A run that it has started has [skipped an approval](Run::has_skipped_approval).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_approval: bool,
     /// Its image pins, for all cells and attempts of this round.
     #[serde(default, skip_serializing_if = "ImagePins::is_empty")]
     pub images: ImagePins,
@@ -299,6 +302,14 @@ impl Run {
     /// Whether it can still change by itself.
     pub fn active(&self) -> bool {
         !self.status.ended()
+    }
+
+    /// Whether an approval was skipped after its timeout, here or in a run that a step has started.
+    pub(super) fn has_skipped_approval(&self) -> bool {
+        self.steps.iter().zip(&self.workflow.steps).any(|(state, step)| {
+            let has_timed_out = state.status == StepStatus::Unneeded && !state.cells.is_empty();
+            state.lacks_approval || (has_timed_out && step.approval().is_some())
+        })
     }
 
     /// Until when the cleanup steps of a cancelled run can run.

@@ -1,4 +1,4 @@
-//! The time that a run is for: in its `trigger`, its steps' environment, and the runs that it starts.
+//! The time that a run is for: in its `trigger`, its steps' environment, and the runs that follow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,13 +6,39 @@ use std::sync::Arc;
 use super::Run;
 use crate::model::expression::Value;
 use crate::model::job::JobSpec;
+use crate::model::name::JobId;
 use crate::model::schedule::RunTime;
-use crate::state::codec;
+use crate::state::format::FOURTH;
+use crate::state::{State, codec};
 
 /// Adds `time` and `date` to the details of a trigger, unless it has them.
 pub fn add_time(details: &mut BTreeMap<String, Value>, time: RunTime) {
     details.entry("time".to_owned()).or_insert_with(|| Value::Text(time.to_string()));
     details.entry("date".to_owned()).or_insert_with(|| Value::Text(time.date()));
+}
+
+/// Adds `time` and `date` from a text, if that has the form of a [`RunTime`].
+pub(super) fn add_time_text(details: &mut BTreeMap<String, Value>, time: &str) {
+    let form = time.replace(|c: char| c.is_ascii_digit(), "0");
+    if matches!(form.strip_prefix("0000-00-00T00:00:00"), Some("Z" | "+00:00" | "-00:00")) {
+        let date = time.split('T').next().unwrap_or_default();
+        details.extend([("time".to_owned(), time.into()), ("date".to_owned(), date.into())]);
+    }
+}
+
+impl State {
+    /// The time that a run passes on by an event or a message.
+    pub(super) fn passed_time(&self, run: &Run) -> Option<String> {
+        run.trigger.get("time").filter(|_| self.format() >= FOURTH).map(ToString::to_string)
+    }
+
+    /// The same for the run whose step waits for a batch job or a deployment.
+    pub(super) fn time_of_parent(&self, job: &JobId) -> Option<String> {
+        // Steps that have yet to start the job are under 0.
+        let (_, steps) =
+            self.runs.parents.get(job)?.get_max().filter(|(version, _)| *version > 0)?;
+        self.passed_time(self.runs.get(&steps.get_min()?.0)?)
+    }
 }
 
 impl Run {

@@ -15,7 +15,7 @@ use super::triggers::{HookSecret, NextScheduled, TriggerIndex, TriggerKey};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::reason::Reason;
-use crate::model::run::{LedgerEntry, RunId, StepStatus};
+use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicId;
 use crate::model::workflow::{StepAction, TriggerEvent};
@@ -215,12 +215,24 @@ impl RunTable {
         parents
     }
 
+    /// The number of a job's ended runs that are older than those that are always kept.
+    pub(super) fn old_runs(&self, job: &JobId) -> usize {
+        self.ended.get(job).map_or(0, |ended| ended.len().saturating_sub(RUNS_KEPT_PER_JOB))
+    }
+
     /// The next run that is not kept after the end of a run of `job`: its oldest one beyond their
-    /// number, or with `by_size` the project's oldest large one beyond their size.
-    pub(super) fn expired(&self, job: &JobId, by_size: bool) -> Option<RunId> {
-        let ended = self.ended.get(job).filter(|ended| ended.len() > RUNS_KEPT_PER_JOB);
-        let oldest = ended.and_then(OrdSet::get_min);
-        oldest.map(|number| RunId { job: job.clone(), number: *number }).or_else(|| {
+    /// number, except for `failed_max` failed ones, or with `by_size` the project's oldest large
+    /// one beyond their size.
+    pub(super) fn expired(&self, job: &JobId, by_size: bool, failed_max: usize) -> Option<RunId> {
+        let count = self.old_runs(job);
+        let old = || {
+            let numbers = self.ended.get(job).into_iter().flatten().take(count.min(failed_max + 1));
+            numbers.map(|number| RunId { job: job.clone(), number: *number })
+        };
+        let has_failed =
+            |id: &RunId| self.get(id).is_some_and(|run| run.status == RunStatus::Failed);
+        let oldest = old().find(|id| !has_failed(id));
+        oldest.or_else(|| old().next().filter(|_| count > failed_max)).or_else(|| {
             let large = self.large.get(&job.project).filter(|large| by_size && large.len() > 1)?;
             let oldest = large.keys().next().map(|(_, id)| id.clone());
             oldest.filter(|_| large.values().sum::<usize>() > PROJECT_CELLS_KEPT)

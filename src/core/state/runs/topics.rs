@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::advance::invalid_expression;
-use super::run_time::add_time;
+use super::run_time::{add_time, add_time_text};
 use super::start::RunRequest;
 use super::triggers::trigger_context;
 use super::{Run, TriggerKey};
@@ -26,11 +26,14 @@ use crate::model::workflow::{OverlapPolicy, PublishStep, TopicUse, Trigger};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::{Event, RunEvent};
+use crate::state::format::FOURTH;
 use crate::state::topics::PutMode;
 use crate::state::{State, cost};
 
 /// The number of runs that have led to a message, so that a cycle of workflows ends.
 const DEPTH_HEADER: &str = "Orch-Run-Depth";
+/// The time of the run that has published a message.
+const TIME_HEADER: &str = "Orch-Run-Time";
 /// The work of parsing a byte of JSON.
 const JSON_BYTE: u64 = 40;
 
@@ -203,6 +206,10 @@ impl ApplyContext<'_> {
             ("publisher", message.from.as_str().into()),
         ];
         let mut details = trigger_context(kind, fields);
+        let time = content.headers.iter().find(|(name, _)| name == TIME_HEADER);
+        if let Some((_, time)) = time.filter(|_| self.state.format() >= FOURTH) {
+            add_time_text(&mut details, time);
+        }
         add_time(&mut details, RunTime::utc(message.at));
         self.state.admit_trigger(id, &trigger.on, &mut details).map_err(|why| why.message)?;
         let mut inputs = BTreeMap::new();
@@ -235,8 +242,10 @@ impl ApplyContext<'_> {
         step: &PublishStep,
     ) {
         let (project, depth) = (run.id.job.project.clone(), run.depth.saturating_add(1));
+        let mut headers = vec![(DEPTH_HEADER.to_owned(), depth.to_string())];
+        headers.extend(self.state.passed_time(run).map(|time| (TIME_HEADER.to_owned(), time)));
         let message =
-            self.in_scope(run, Some((index, cell)), |scope| message_of(step, depth, scope));
+            self.in_scope(run, Some((index, cell)), |scope| message_of(step, headers, scope));
         let published = match message {
             Ok(message) => message
                 .check()
@@ -253,7 +262,7 @@ impl ApplyContext<'_> {
 
 fn message_of(
     step: &PublishStep,
-    depth: u8,
+    headers: Vec<(String, String)>,
     scope: &dyn Scope,
 ) -> Result<Message, ExpressionError> {
     // An empty text counts as none, so that `trigger.key` can be passed on.
@@ -265,7 +274,7 @@ fn message_of(
         subject: fill(step.subject.as_deref())?.unwrap_or_default(),
         key: fill(step.key.as_deref())?.map(Arc::from),
         id: fill(step.id.as_deref())?.map(Arc::from),
-        headers: vec![(DEPTH_HEADER.to_owned(), depth.to_string())],
+        headers,
         delay: step.delay,
         body: text::fill_value(&step.body, scope)?.to_string().into(),
         ..Message::default()

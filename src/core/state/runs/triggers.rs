@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::run_time::add_time;
+use super::run_time::{add_time, add_time_text};
 use super::start::RunRequest;
 use super::{Run, RunChange, RunVerb};
 use crate::model::access::Digest;
@@ -455,7 +455,12 @@ impl ApplyContext<'_> {
         {
             self.defer(FollowUp::Ended(job.clone(), None));
         }
-        if let Some((source, details)) = TriggerKey::of(event, self.state.is_format_2()) {
+        if let Some((source, mut details)) = TriggerKey::of(event, self.state.is_format_2()) {
+            if let TriggerKey::Job(job, _) = &source
+                && let Some(time) = self.state.time_of_parent(job)
+            {
+                add_time_text(&mut details, &time);
+            }
             self.queue_triggers(source, details, 0);
         }
     }

@@ -100,7 +100,7 @@ pub(super) async fn start(
     }
     drop((turn, kept));
     if let Some(file) = order.step.as_ref().and_then(|step| step.files.as_ref())
-        && let Err(failed) = files::add(engine, &id, file).await
+        && let Err(failed) = files::add(engine, &id, order, file).await
     {
         let _ = remove(engine, &id, with_volumes).await;
         return Err(failed);

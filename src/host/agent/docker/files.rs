@@ -12,14 +12,18 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
-use crate::agent::launch_spec::StepInputs;
+use crate::agent::launch_spec::{LaunchSpec, StepInputs};
+use crate::agent::process::user::ContainerUsers;
 use crate::agent::runtime::{ExecInput, ExecOutput, RuntimeError};
+use crate::archive::owner;
 use crate::archive::pattern::{Match, PathPattern};
 use crate::limits::SESSION_CHUNK_BYTES;
 use crate::rpc::v1::FileInfo;
 
 /// The engine responds to an upload only when it is complete, however long that takes.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+/// The most that is read of a container's list of users or groups.
+const USER_FILE_BYTES: usize = 4 << 20;
 /// The bits of Go's `os.FileMode`.
 const MODE_DIRECTORY: u32 = 1 << 31;
 const MODE_LINK: u32 = 1 << 27;
@@ -59,12 +63,72 @@ pub(super) async fn working_dir(engine: &Engine, handle: &str) -> Result<String,
 }
 
 /// Unpacks a tar file into the working directory of a container that has not started yet.
-pub(super) async fn add(engine: &Engine, handle: &str, file: &Path) -> Result<(), RuntimeError> {
+pub(super) async fn add(
+    engine: &Engine,
+    handle: &str,
+    order: &LaunchSpec,
+    file: &Path,
+) -> Result<(), RuntimeError> {
     let into = working_dir(engine, handle).await?;
+    if order.spec.options.step.checkout {
+        give_to_user(engine, handle, file, Path::new(&into)).await?;
+    }
     let unreadable =
         |error: std::io::Error| RuntimeError::Failed(format!("{}: {error}", file.display()));
     let opened = tokio::fs::File::open(file).await.map_err(unreadable)?;
     unpack(engine, handle, &into, opened).await
+}
+
+/// Makes the container's user the owner of the entries of a tar file, and of their directory unless
+/// that is mounted. The engine's own option for this looks the user up on the host.
+async fn give_to_user(
+    engine: &Engine,
+    handle: &str,
+    file: &Path,
+    dir: &Path,
+) -> Result<(), RuntimeError> {
+    let found = engine.inspect(handle).await?;
+    let user = found.config.and_then(|config| config.user).filter(|user| !user.is_empty());
+    let Some(user) = user else { return Ok(()) };
+    let passwd = read_text(engine, handle, "/etc/passwd").await.unwrap_or_default();
+    let group = read_text(engine, handle, "/etc/group").await.unwrap_or_default();
+    // The engine reports an unknown user when the container starts.
+    let Some(ids) = (ContainerUsers { passwd, group }).ids(&user) else { return Ok(()) };
+    let unwritable = |error: std::io::Error| {
+        RuntimeError::Failed(format!("the checkout can't be given to user {user}: {error}"))
+    };
+    let path = file.to_owned();
+    let changed = tokio::task::spawn_blocking(move || owner::set_owner(&path, ids)).await;
+    changed.map_err(std::io::Error::other).and_then(|result| result).map_err(unwritable)?;
+    let mut mounts = found.mounts.into_iter().flatten().filter_map(|mount| mount.destination);
+    let is_mounted = mounts.any(|target| dir.starts_with(target));
+    // The engine ignores an entry for the directory that it unpacks into.
+    let Some((parent, name)) = dir.parent().zip(dir.file_name()).filter(|_| !is_mounted) else {
+        return Ok(());
+    };
+    let entry = owner::directory(Path::new(name), ids).map_err(unwritable)?;
+    let options = UploadToContainerOptionsBuilder::new()
+        .path(&parent.to_string_lossy())
+        .no_overwrite_dir_non_dir("true")
+        .build();
+    let body = bollard::body_full(entry.into());
+    if let Err(error) = engine.upload_to_container(handle, Some(options), body).await {
+        // For example, it is a link. The step may not need to write there.
+        tracing::warn!(container = handle, %error, "can't change the owner of a working directory");
+    }
+    Ok(())
+}
+
+async fn read_text(engine: &Engine, handle: &str, path: &str) -> Option<String> {
+    let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
+    let mut stream = std::pin::pin!(engine.download_from_container(handle, Some(options)));
+    let mut bytes = Vec::new();
+    while bytes.len() < USER_FILE_BYTES
+        && let Some(chunk) = stream.next().await
+    {
+        bytes.extend_from_slice(&chunk.ok()?);
+    }
+    owner::first_text(&bytes)
 }
 
 /// Unpacks a tar file, which may be compressed, into a directory of a container.

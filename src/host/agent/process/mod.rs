@@ -22,7 +22,7 @@ mod runtime;
 mod shim;
 mod signal;
 mod terminal;
-mod user;
+pub(crate) mod user;
 mod volumes;
 
 pub(super) use self::files::remove_tree;

@@ -75,6 +75,33 @@ impl UserDatabase for HostUsers {
     }
 }
 
+/// The `/etc/passwd` and `/etc/group` of a container.
+pub(crate) struct ContainerUsers {
+    pub(crate) passwd: String,
+    pub(crate) group: String,
+}
+
+impl ContainerUsers {
+    /// The UID and GID of `name`, `uid`, `uid:gid` or `name:group`.
+    pub(crate) fn ids(&self, user: &str) -> Option<(u32, u32)> {
+        find(user, self).ok().map(|ids| (ids.uid, ids.gid))
+    }
+}
+
+impl UserDatabase for ContainerUsers {
+    fn file(&self, database: &str) -> String {
+        if database == "passwd" { self.passwd.clone() } else { self.group.clone() }
+    }
+
+    fn nss_entry(&self, _: &str, _: &str) -> String {
+        String::new()
+    }
+
+    fn groups(&self, _: &str) -> String {
+        String::new()
+    }
+}
+
 /// The fields of the entry with that name or number.
 fn entry(users: &dyn UserDatabase, database: &str, key: &str) -> Option<Vec<String>> {
     let of = |text: String| {

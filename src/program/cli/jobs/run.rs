@@ -19,6 +19,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::jobfile::writer;
 use crate::model::dependency::topological_ranks;
 use crate::model::expression::LongNumbers;
+use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::status::fetch;
@@ -37,10 +38,12 @@ use crate::view::query::Submit;
   orch run compose.yaml            the services of a Compose file; see orch help compose
   orch run --build --only app      build and run one service of the Compose file here
   orch run release.yaml -i tag=1.4 start a run of a workflow, and follow it
+  orch run release.yaml --no-start store the workflow without starting a run
 For a service, orch run waits until all replicas are updated and ready, or until its canaries are
 ready and have to be promoted by hand; if the deployment fails, it prints the reason with the end of
-the output, and exits with code 1. For a batch job, it waits until the job is complete. A workflow with a trigger is stored and waits
-for that; any other gets a run, which is followed until it ends. Ctrl-C stops waiting, not the job.")]
+the output, and exits with code 1. For a batch job, it waits until the job is complete. A workflow
+with a trigger, or one that another workflow in the files starts, is only stored; any other gets a
+run, which is followed until it ends. Ctrl-C stops waiting, not the job.")]
 pub(crate) struct RunArgs {
     /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
     #[arg(value_name = "FILE")]
@@ -61,12 +64,15 @@ pub(crate) struct RunArgs {
     /// Resolve image names again, at their registry, and update the jobs whose image has changed
     #[arg(long, conflicts_with = "dry_run")]
     pull: bool,
-    /// A value for an input of the workflow; repeat for more
+    /// A value for an input of the workflow that is started; repeat for more
     #[arg(long = "input", short = 'i', value_name = "NAME=VALUE")]
     inputs: Vec<NameValue>,
     /// Run the cached steps of the workflow too
     #[arg(long, conflicts_with = "dry_run")]
     no_cache: bool,
+    /// Store workflows without starting a run; their triggers still apply
+    #[arg(long, conflicts_with_all = ["inputs", "no_cache"])]
+    no_start: bool,
     /// Don't wait until the jobs are up
     #[arg(long, short)]
     detach: bool,
@@ -84,7 +90,7 @@ struct SubmitResult {
     #[serde(flatten)]
     submitted: SubmittedJob,
     /// `submitted` with `--detach`, else `up`, `needs_promotion`, `failed` or `waiting`; for a workflow
-    /// `scheduled`, or the state of its run.
+    /// `scheduled`, `stored`, or the state of its run.
     outcome: String,
     /// The run that was started.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,30 +116,7 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     let order = topological_ranks(files.iter().flat_map(|file| &file.jobs));
     files
         .sort_by_key(|file| file.jobs.iter().filter_map(|job| order.get(&job.id())).max().copied());
-    let with_inputs = files.iter().flat_map(|file| &file.jobs).filter(|job| job.workflow.is_some());
-    if !args.inputs.is_empty() && with_inputs.count() != 1 {
-        return Err(Failure::usage("--input needs one workflow in the files"));
-    }
-    let starts_run = files
-        .iter()
-        .flat_map(|file| &file.jobs)
-        .any(|job| job.workflow.as_ref().is_some_and(|workflow| workflow.triggers.is_empty()));
-    if args.no_cache && !starts_run {
-        return Err(Failure::usage(
-            "--no-cache needs a workflow without a trigger; use orch runs start JOB --no-cache",
-        ));
-    }
-    // A run that can't start is no reason to change jobs.
-    for workflow in files.iter().flat_map(|file| &file.jobs).filter_map(|job| job.workflow.as_ref())
-    {
-        if workflow.triggers.is_empty() {
-            workflow
-                .fill_inputs(runs::expression_values(&args.inputs), LongNumbers::Exact)
-                .map_err(|why| {
-                    Failure::new(Exit::REFUSED, format!("{why}; nothing was changed"))
-                })?;
-        }
-    }
+    let started = workflows_to_start(&files, &args)?;
     let ids = files.iter().flat_map(|file| &file.jobs).map(|job| job.id());
     ManualChange::Update.warn_of_sources(ids.collect(), context).await;
     if let Some(application) = &application {
@@ -194,8 +177,14 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         );
     }
     for (job, id, workflow) in flows {
-        let (row, exit) = if workflow.triggers.is_empty() {
+        let (row, exit) = if started.contains(&id) {
             start(job, &id, &args, context).await?
+        } else if workflow.triggers.is_empty() {
+            if context.output.is_text() && !args.detach {
+                context.output.text(&format!("{id} version {} is stored", job.version))?;
+                note(&format!("  to start it: orch runs start {id}"));
+            }
+            (SubmitResult::new(job, "stored"), Exit::DONE)
         } else {
             (scheduled(job, &id, context).await?, Exit::DONE)
         };
@@ -208,6 +197,39 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         print(&rows, context)?;
     }
     Ok(outcome)
+}
+
+/// The workflows that get a run. Checks their inputs: a run that can't start is no reason to change
+/// jobs.
+fn workflows_to_start(files: &[JobFile], args: &RunArgs) -> Result<Vec<JobId>, Failure> {
+    let jobs = files.iter().flat_map(|file| &file.jobs);
+    let all: Vec<_> = jobs.filter_map(|job| Some((job, job.workflow.as_ref()?))).collect();
+    let is_called = |job: &JobSpec| {
+        all.iter().any(|(other, workflow)| {
+            other.project == job.project && other.name != job.name && workflow.starts(&job.name)
+        })
+    };
+    let started: Vec<_> = all
+        .iter()
+        .filter(|(job, workflow)| !args.no_start && workflow.triggers.is_empty() && !is_called(job))
+        .collect();
+    if !args.inputs.is_empty() && started.len() != 1 && all.len() != 1 {
+        return Err(Failure::usage(
+            "--input needs one workflow in the files that is started; use --no-start, then orch \
+             runs start JOB --input NAME=VALUE",
+        ));
+    }
+    if args.no_cache && started.is_empty() {
+        return Err(Failure::usage(
+            "--no-cache needs a workflow without a trigger; use orch runs start JOB --no-cache",
+        ));
+    }
+    for (_, workflow) in &started {
+        workflow
+            .fill_inputs(runs::expression_values(&args.inputs), LongNumbers::Exact)
+            .map_err(|why| Failure::new(Exit::REFUSED, format!("{why}; nothing was changed")))?;
+    }
+    Ok(started.iter().map(|(job, _)| job.id()).collect())
 }
 
 /// Starts a run of a workflow, and follows it unless `--detach` is set.

@@ -74,9 +74,9 @@ pub(super) fn read_headers(block: &[u8], stream: &str) -> ApiResult<Message> {
             }
             // A misspelled one would silently lose the order or the delay.
             _ if name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("Orch-"))
-                && name != "Orch-Run-Depth" =>
+                && !matches!(name, "Orch-Run-Depth" | "Orch-Run-Time") =>
             {
-                let known = "spelled Orch-Key, Orch-Delay or Orch-Run-Depth";
+                let known = "spelled Orch-Key, Orch-Delay, Orch-Run-Depth or Orch-Run-Time";
                 return Err(invalid(&format!("{name:.64}"), known));
             }
             _ if message.headers.len() == TOPIC_HEADERS_MAX => {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::control::Problem;
-use crate::limits::ENDED_ALLOCATIONS_KEPT_PER_REPLICA;
+use crate::limits::{
+    ENDED_ALLOCATIONS_KEPT_PER_REPLICA, FAILED_RUNS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB,
+};
 use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId};
@@ -116,8 +118,19 @@ impl LogSelector {
             StepAction::Task(_) | StepAction::Gate(_) | StepAction::Publish(_) => None,
         });
         let run = self.index.map(|number| RunId { job: id.clone(), number });
-        let has_ended =
-            run.is_some_and(|run| state.runs().get(&run).is_some_and(|it| !it.active()));
+        let known = run.as_ref().and_then(|run| state.runs().get(run));
+        let has_ended = known.is_some_and(|run| !run.active());
+        if let Some(run) = run.filter(|_| known.is_none() && job.spec().kind == JobKind::Workflow) {
+            let last = state.runs().workflow_state(id).map_or(0, |of_job| of_job.last);
+            return if (1..=last).contains(&run.number) {
+                format!(
+                    "run {run} has expired with its logs; a workflow keeps its last \
+                     {RUNS_KEPT_PER_JOB} runs, and {FAILED_RUNS_KEPT_PER_JOB} older failed ones"
+                )
+            } else {
+                format!("there is no run {run}; see: orch runs {id}")
+            };
+        }
         match (self.version, child) {
             (None, Some(child)) => format!(
                 "{what} has no logs of its own; for a job that a step starts, use: orch logs {child} \

@@ -113,7 +113,7 @@ fn a_range_that_cannot_be_run_is_refused() {
 #[test]
 fn the_snapshot_of_a_backfill_keeps_its_bytes() {
     let mut played = Played::in_format(
-        crate::state::format::THIRD,
+        THIRD,
         "job: a\ntrigger: { every: 24h, pause_after: 2 }\nconcurrency: db\n\
          outputs: { day: '${{ trigger.date }}' }\n\
          steps: { it: { command: x, resources: { cpu: '${{ 10 }}m' } } }",
@@ -139,4 +139,53 @@ fn a_start_that_is_retried_later_is_the_same_request() {
         crate::state::Request::idempotent("k".to_owned(), command).unwrap().fingerprint
     });
     assert_eq!(fingerprints[0], fingerprints[1]);
+}
+
+#[test]
+fn events_pass_the_scheduled_time_on() {
+    let follower = |name: &str, event: &str, job: &str| {
+        format!("---\njob: {name}\ncommand: x\ntrigger: {{ event: {event}, job: {job} }}\n")
+    };
+    let followers =
+        [("report", "completed", "a"), ("mail", "completed", "report"), ("alarm", "failed", "a")];
+    let files = DAILY.to_owned() + &followers.map(|(a, b, c)| follower(a, b, c)).concat();
+    for format in [THIRD, FORMAT] {
+        let mut played = Played::in_format(format, &files);
+        played.backfill("2026-06-01..2026-06-02", 1).unwrap();
+        let [first] = played.place_as(["it"]);
+        played.fail(first);
+        played.work();
+        let dates =
+            ["alarm.1", "report.1", "mail.1"].map(|id| played.run(id).trigger["date"].to_string());
+        let wanted = if format == THIRD {
+            ["1970-01-01"; 3]
+        } else {
+            ["2026-06-01", "2026-06-02", "2026-06-02"]
+        };
+        assert_eq!(dates, wanted);
+    }
+}
+
+#[test]
+fn failed_runs_are_kept_longer_within_a_bound() {
+    use crate::limits::{FAILED_RUNS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB};
+    // A run ends at once, and fails unless `ok` is a boolean.
+    let file = "job: a\ninputs: { ok: json }\nsteps: { it: { when: '!inputs.ok', command: x } }";
+    let start = |played: &mut Played, count: usize, ok: Value| {
+        for _ in 0..count {
+            played.start("a", &[("ok", ok.clone())]).unwrap();
+        }
+        let outcomes = played.outcomes("a");
+        (outcomes.iter().filter(|it| **it == "failed").count(), outcomes.len())
+    };
+    let wrong = || Value::from("many");
+    let mut old = Played::in_format(THIRD, file);
+    assert_eq!(start(&mut old, 1, wrong()), (1, 1));
+    assert_eq!(start(&mut old, RUNS_KEPT_PER_JOB, Value::Bool(true)), (0, RUNS_KEPT_PER_JOB));
+
+    let mut played = Played::new(file);
+    start(&mut played, FAILED_RUNS_KEPT_PER_JOB + 1, wrong());
+    let kept = (FAILED_RUNS_KEPT_PER_JOB, FAILED_RUNS_KEPT_PER_JOB + RUNS_KEPT_PER_JOB);
+    assert_eq!(start(&mut played, RUNS_KEPT_PER_JOB + 2, Value::Bool(true)), kept);
+    assert_eq!(played.state.runs().all().next().unwrap().id.number, 2);
 }

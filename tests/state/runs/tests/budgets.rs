@@ -232,3 +232,44 @@ fn an_approval_that_helps_no_waiting_step_is_refused() {
     assert_eq!(raised, [false, false, true]);
     played.place_as(["b"]);
 }
+
+#[test]
+fn a_learned_estimate_does_not_block_a_first_attempt() {
+    let file = |limit: u32| {
+        format!(
+            "{{ job: w, budget: {{ tokens: {limit} }}, steps: {{ a: {{ run: x }}, b: {{ needs: a, run: x }} }} }}"
+        )
+    };
+    for (format, attempts) in [(THIRD, 0), (FORMAT, 1)] {
+        let mut played = Played::in_format(format, &file(1000));
+        played.start("w", &[]).unwrap();
+        for (step, usage) in [("a", "tokens=50"), ("b", "tokens=900")] {
+            let [attempt] = played.place_as([step]);
+            spend(&mut played, attempt, AllocStatus::Complete, usage);
+        }
+        played.submit(&file(200));
+        played.start("w", &[]).unwrap();
+        let [a] = played.place_as(["a"]);
+        spend(&mut played, a, AllocStatus::Complete, "tokens=50");
+        assert_eq!(played.work(), attempts);
+        assert_eq!(played.outcome("w.2").ends_with("set its estimate"), attempts == 0);
+    }
+}
+
+#[test]
+fn a_changed_step_learns_its_estimate_again() {
+    let file = |run: &str| {
+        format!(
+            "{{ job: w, budget: {{ tokens: 1000 }}, steps: {{ a: {{ run: {run}, matrix: {{ i: '${{{{ run.number }}}}' }} }} }} }}"
+        )
+    };
+    let mut played = Played::new(&file("large"));
+    played.start("w", &[]).unwrap();
+    let [a] = played.place_as(["a.0"]);
+    spend(&mut played, a, AllocStatus::Complete, "tokens=900");
+    played.submit(&file("small"));
+    played.start("w", &[]).unwrap();
+    let [a] = played.place_as(["a.0"]);
+    spend(&mut played, a, AllocStatus::Complete, "tokens=200");
+    assert_eq!((played.work(), played.outcome("w.2").as_str()), (1, "succeeded"));
+}

@@ -198,3 +198,37 @@ fn a_set_without_effect_is_found_before_a_run() {
         );
     }
 }
+
+#[test]
+fn the_event_of_a_job_that_a_step_waits_for_has_the_time_of_that_run() {
+    let mut played = Played::new(DAILY);
+    played.load(AllocStatus::Complete);
+    played.submit("job: report\ncommand: x\ntrigger: { event: completed, job: loader }");
+    played.start_day("mon");
+    played.wait(Millis::from_secs(60));
+    played.load(AllocStatus::Complete);
+    assert_eq!(played.run("report.1").trigger["time"], played.run("daily.1").trigger["time"]);
+}
+
+#[test]
+fn a_failed_attempt_outlasts_those_that_have_succeeded() {
+    let cells = crate::limits::STEP_ALLOCATIONS_KEPT + 1;
+    let matrix = format!("matrix: {{ i: '${{{{ {cells} }}}}' }}");
+    let mut played = Played::new(&format!("job: a\nsteps: {{ it: {{ command: x, {matrix} }} }}"));
+    played.start("a", &[]).unwrap();
+    let placed = played.place();
+    let report = |(at, id): (usize, &AllocId)| AllocReport {
+        id: *id,
+        generation: u64::MAX,
+        status: if at == 0 { AllocStatus::Failed } else { AllocStatus::Complete },
+        health: Health::Unknown,
+        ready: false,
+        tasks: Default::default(),
+        message: String::new(),
+        kind: None,
+    };
+    let reports = placed.iter().enumerate().map(report).collect();
+    let node = Node::example("n1").spec;
+    played.apply(Command::ReportAllocs { node: node.name, agent_id: node.agent_id, reports });
+    assert_eq!([0, 1].map(|at| played.state.alloc(placed[at]).is_some()), [true, false]);
+}

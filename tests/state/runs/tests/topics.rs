@@ -141,3 +141,14 @@ fn a_trigger_of_another_project_subscribes_again_after_a_restore() {
     played.apply(Command::RestoreCommit { length, checksum, keep_zk: false }).reply.unwrap();
     assert_eq!(left(&played, "orders"), Some((0, 0)));
 }
+
+#[test]
+fn a_message_passes_the_time_of_its_run_on() {
+    let mut played = with_receiver(&receiver("order", ""));
+    let mut trigger = BTreeMap::new();
+    add_time(&mut trigger, crate::model::schedule::RunTime { at: Timestamp(0), offset: -3600 });
+    let (job, inputs) = ("send".parse().unwrap(), [("count".to_owned(), Value::Int(1))].into());
+    played.change(RunChange::Start { job, inputs, trigger, by: String::new() }).unwrap();
+    let found = ["time", "date"].map(|field| played.run("bill.1").trigger[field].to_string());
+    assert_eq!(found, ["1969-12-31T23:00:00-01:00", "1969-12-31"]);
+}

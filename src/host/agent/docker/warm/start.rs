@@ -143,7 +143,7 @@ impl Docker {
         line: &str,
     ) -> Result<String, RuntimeError> {
         if let Some(file) = &step.files {
-            files::add(&self.engine, &container.id, file).await?;
+            files::add(&self.engine, &container.id, order, file).await?;
         }
         let (dir, shared) = (self.warm.container_dir(&container.name), step.shared.clone());
         let log = self.warm.attempt_dir(&order.key);

@@ -1,0 +1,74 @@
+//! Gives the entries of a tar file to a user of a container.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use tar::{Archive, Builder, EntryType, Header};
+
+fn set_ids(header: &mut Header, (uid, gid): (u32, u32)) {
+    header.set_uid(uid.into());
+    header.set_gid(gid.into());
+    header.set_cksum();
+}
+
+/// Sets the UID and GID of all entries, in place.
+///
+/// # Errors
+/// The file is malformed, or can't be written.
+pub fn set_owner(path: &Path, ids: (u32, u32)) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
+    let mut archive = Archive::new(&file);
+    for entry in archive.entries_with_seek()? {
+        let entry = entry?;
+        let mut header = entry.header().clone();
+        set_ids(&mut header, ids);
+        file.write_all_at(header.as_bytes(), entry.raw_header_position())?;
+    }
+    Ok(())
+}
+
+/// A tar stream with one empty directory.
+///
+/// # Errors
+/// The name is not a relative path.
+pub fn directory(name: &Path, ids: (u32, u32)) -> io::Result<Vec<u8>> {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(EntryType::Directory);
+    header.set_size(0);
+    header.set_mode(0o755);
+    header.set_mtime(0);
+    set_ids(&mut header, ids);
+    let mut builder = Builder::new(Vec::new());
+    builder.append_data(&mut header, name, io::empty())?;
+    builder.into_inner()
+}
+
+/// The text of the first file in a tar stream, such as `/etc/passwd`.
+pub fn first_text(stream: &[u8]) -> Option<String> {
+    let (mut archive, mut bytes) = (Archive::new(stream), Vec::new());
+    archive.entries().ok()?.next()?.ok()?.read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::pack;
+
+    #[test]
+    fn entries_get_another_owner_and_keep_their_names_and_bytes() {
+        let [file, tar] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(&file, "text").unwrap();
+        let name = "long".repeat(40);
+        pack(file.path(), Path::new(&name), &tar).unwrap();
+        set_owner(tar.path(), (1234, 56)).unwrap();
+        let bytes = std::fs::read(&tar).unwrap();
+        assert_eq!(first_text(&bytes).unwrap(), "text");
+        let mut archive = Archive::new(bytes.as_slice());
+        let entry = archive.entries().unwrap().next().unwrap().unwrap();
+        assert_eq!(entry.path().unwrap(), Path::new(&name));
+        assert_eq!((entry.header().uid().unwrap(), entry.header().gid().unwrap()), (1234, 56));
+    }
+}
