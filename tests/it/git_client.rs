@@ -8,6 +8,7 @@ use orch::env::Env;
 use orch::env::egress::Loopback;
 use orch::git::memory::MemoryRepository;
 use orch::git::{AllowedSigners, Checkout, Credentials, GitError, Remote};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, DnType, IsCa, Issuer, KeyPair};
 
 use crate::support::git_server::{GitFault, GitServer};
 
@@ -84,6 +85,73 @@ async fn https_with_a_password_follows_redirects_only_within_its_origin() {
 }
 
 #[tokio::test]
+async fn a_servers_own_certificate_is_trusted_for_its_host_until_it_expires() {
+    let named = |host: &str| CertificateParams::new([host.to_owned()]).unwrap();
+    // As `openssl req -x509` makes it.
+    let authority = |mut params: CertificateParams, common_name: &str| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, common_name);
+        params
+    };
+    let issuer = authority(CertificateParams::default(), "authority");
+    let issuer = Issuer::new(issuer, KeyPair::generate().unwrap());
+    let mut expired = named("127.0.0.1");
+    expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    for (params, is_issued, error) in [
+        (authority(named("127.0.0.1"), "git"), false, None),
+        (authority(CertificateParams::default(), "127.0.0.1"), false, None),
+        (named("127.0.0.1"), true, None),
+        (authority(named("other.example"), "git"), false, Some("is not for the URL's host;")),
+        (expired, true, Some("has expired;")),
+    ] {
+        let signing_key = KeyPair::generate().unwrap();
+        let cert = if is_issued {
+            params.signed_by(&signing_key, &issuer)
+        } else {
+            params.self_signed(&signing_key)
+        };
+        let server = GitServer::serve("https", &CertifiedKey { cert: cert.unwrap(), signing_key });
+        server.commit("one", &[]);
+        let trusting = |ca: &str| connect(&server.url, None).with_ca(ca).unwrap();
+        let result = newest(&trusting(&server.ca)).await;
+        if let Some(text) = error {
+            fails(result, text);
+        } else {
+            result.unwrap();
+            let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+            fails(newest(&trusting(&other.cert.pem())).await, "is not trusted;");
+        }
+    }
+}
+
+#[tokio::test]
+async fn large_files_are_left_out_where_the_server_can_filter() {
+    for version in ["2", "0"] {
+        let mut server = GitServer::start();
+        server.state().is_version_0 = version == "0";
+        let id = server.commit("one", &[("fits", "1234"), ("large", "12345")]).parse().unwrap();
+        let (url, secret) = server.serve_ssh(version);
+        for (setting, value, is_filtered) in [
+            ("uploadpack.allowFilter", "false", false),
+            ("uploadpack.allowFilter", "true", true),
+            ("uploadpackfilter.blob:limit.allow", "false", false),
+        ] {
+            server.git(&["config", setting, value]);
+            for remote in [connect(&server.url, None), connect(&url, Some(&secret))] {
+                let checkout = remote.fetch_small_files(id, 4).await.unwrap();
+                assert_eq!(checkout.files_below("").unwrap(), ["fits", "large"]);
+                assert_eq!(checkout.read("fits").unwrap().unwrap(), b"1234");
+                if is_filtered {
+                    fails(checkout.read("large"), "more than 4 bytes");
+                }
+                let whole = if is_filtered { remote.fetch(id).await.unwrap() } else { checkout };
+                assert_eq!(whole.read("large").unwrap().unwrap(), b"12345");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_faulty_server_gives_errors_until_it_recovers() {
     let server = GitServer::start();
     let (first, last) = (server.commit("one", &[]), server.commit("two", &[]));
@@ -122,6 +190,8 @@ async fn links_work_inside_the_repository_and_in_its_archive() {
     assert_eq!(listed, ["prod/dir/a", "prod/file", "prod/loop", "prod/out", "prod/run"]);
     assert_eq!(checkout.files_below("prod/dir").unwrap(), ["base/a"]);
     assert_eq!(checkout.read("prod/file").unwrap().unwrap(), b"text");
+    assert!(checkout.is_file("prod/file") && !checkout.is_file("prod/out"));
+    assert!(checkout.is_executable("prod/run") && !checkout.is_executable("prod/file"));
     fails(checkout.read("prod/out"), "out of the repository");
     fails(checkout.read("prod/loop"), "too many levels");
 

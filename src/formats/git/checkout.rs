@@ -23,7 +23,15 @@ type GitTree = BTreeMap<Vec<u8>, TreeEntry>;
 
 enum TreeEntry {
     Directory(GitTree),
-    File { data: Bytes, is_executable: bool },
+    File {
+        data: Bytes,
+        is_executable: bool,
+    },
+    /// A file above `bytes_max`, whose contents the server has left out.
+    LargeFile {
+        bytes_max: usize,
+        is_executable: bool,
+    },
     Link(Bytes),
     Submodule,
 }
@@ -53,9 +61,19 @@ impl Checkout {
     /// # Errors
     /// The pack is invalid or too large, or lacks a part of the commit.
     pub fn from_pack(pack: &[u8], id: ObjectId) -> Result<Self, GitError> {
+        Self::from_filtered_pack(pack, id, None)
+    }
+
+    /// With a `filter`, a file that the pack lacks has more bytes than that.
+    pub(crate) fn from_filtered_pack(
+        pack: &[u8],
+        id: ObjectId,
+        filter: Option<usize>,
+    ) -> Result<Self, GitError> {
         let mut memory = MemoryReservation::default();
         let objects = pack::read(pack, &mut memory)?;
-        let mut reader = TreeReader { objects, memory, budget: GIT_CHECKOUT_BYTES_MAX, entries: 0 };
+        let mut reader =
+            TreeReader { objects, filter, memory, budget: GIT_CHECKOUT_BYTES_MAX, entries: 0 };
         let raw = reader.object(id, ObjectKind::Commit)?;
         let (commit, tree) = Commit::parse(id, &raw)?;
         let root = Arc::new(reader.tree(tree, 0, 0)?);
@@ -80,12 +98,36 @@ impl Checkout {
     /// The contents of a file; none if there is nothing or a directory.
     ///
     /// # Errors
-    /// The path leads out of the repository, into a submodule or into a loop.
+    /// The path leads out of the repository, into a submodule or into a loop, or the file was too
+    /// large to be fetched.
     pub fn read(&self, path: &str) -> Result<Option<&[u8]>, GitError> {
-        Ok(match self.resolve(path)?.and_then(|mut found| found.pop()) {
-            Some((_, TreeEntry::File { data, .. })) => Some(&data[..]),
-            _ => None,
-        })
+        match self.entry(path)? {
+            Some(TreeEntry::File { data, .. }) => Ok(Some(&data[..])),
+            Some(TreeEntry::LargeFile { bytes_max, .. }) => Err(GitError::Path(format!(
+                "{path:?} has more than {bytes_max} bytes, and is not fetched; use a smaller file"
+            ))),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether the path leads to a file, even one that was too large to be fetched.
+    pub fn is_file(&self, path: &str) -> bool {
+        matches!(self.entry(path), Ok(Some(TreeEntry::File { .. } | TreeEntry::LargeFile { .. })))
+    }
+
+    /// Whether the path leads to a file with Git's executable mode.
+    pub fn is_executable(&self, path: &str) -> bool {
+        matches!(
+            self.entry(path),
+            Ok(Some(
+                TreeEntry::File { is_executable: true, .. }
+                    | TreeEntry::LargeFile { is_executable: true, .. }
+            ))
+        )
+    }
+
+    fn entry(&self, path: &str) -> Result<Option<&TreeEntry>, GitError> {
+        Ok(self.resolve(path)?.and_then(|mut found| found.pop()).map(|(_, entry)| entry))
     }
 
     /// The path without links, `.` and `..`; none if it leads nowhere.
@@ -136,7 +178,7 @@ impl Checkout {
     /// Writes all files as `git archive` does: links as links, submodules as empty directories.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Those of `out`, or a file was not fetched.
     pub fn write_tar(&self, mut out: impl io::Write) -> io::Result<()> {
         let mut archive = tar::Builder::<&mut dyn io::Write>::new(&mut out);
         self.append(&mut archive, Path::new(""), &self.root)?;
@@ -163,6 +205,9 @@ impl Checkout {
                     header.set_mode(if *is_executable { 0o755 } else { 0o644 });
                     header.set_size(data.len() as u64);
                     archive.append_data(&mut header, &path, &data[..])?;
+                }
+                TreeEntry::LargeFile { .. } => {
+                    return Err(io::Error::other(format!("{} is not fetched", path.display())));
                 }
                 TreeEntry::Link(target) => {
                     header.set_entry_type(EntryType::Symlink);
@@ -237,6 +282,7 @@ fn check_bounds(entries: usize, depth: usize, path_bytes: usize) -> Result<(), G
 /// Counts each use of an object: a few trees that repeat each other can describe billions of files.
 struct TreeReader {
     objects: ObjectMap,
+    filter: Option<usize>,
     memory: MemoryReservation,
     budget: usize,
     entries: usize,
@@ -266,11 +312,14 @@ impl TreeReader {
             self.memory.grow(name.len() + ENTRY_BYTES)?;
             let mode = std::str::from_utf8(mode).map_err(|_| MALFORMED)?;
             let mode = u32::from_str_radix(mode, 8).map_err(|_| MALFORMED)?;
+            let is_executable = mode & 0o100 != 0;
             let entry = match mode >> 12 {
                 0o04 => TreeEntry::Directory(self.tree(id, depth + 1, prefix + name.len() + 1)?),
-                0o10 => TreeEntry::File {
-                    data: self.object(id, ObjectKind::Blob)?,
-                    is_executable: mode & 0o100 != 0,
+                0o10 => match self.filter.filter(|_| !self.objects.contains_key(&id)) {
+                    Some(bytes_max) => TreeEntry::LargeFile { bytes_max, is_executable },
+                    None => {
+                        TreeEntry::File { data: self.object(id, ObjectKind::Blob)?, is_executable }
+                    }
                 },
                 0o12 => {
                     let target = self.object(id, ObjectKind::Blob)?;

@@ -40,9 +40,29 @@ impl From<EgressError> for GitError {
                 "the Git server has an address that only this host can reach; use another one"
                     .to_owned(),
             ),
-            other => Self::Connection(other.to_string()),
+            other => Self::Connection(explain_certificate(other.to_string())),
         }
     }
+}
+
+/// Replaces the TLS library's words for a refused certificate, and adds the remedy.
+fn explain_certificate(cause: String) -> String {
+    let Some((_, why)) = cause.split_once("invalid peer certificate: ") else { return cause };
+    let has = |words: &[&str]| words.iter().any(|word| why.contains(word));
+    let explained = if has(&["NotValidForName", "not valid for name"]) {
+        "is not for the URL's host; use a host that it names, or add this one to its subjectAltName"
+    } else if has(&["Expired", "expired"]) {
+        "has expired; renew it"
+    } else if has(&["NotValidYet", "not valid yet"]) {
+        "is not valid yet; check the clocks"
+    } else if has(&["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"]) {
+        "is not trusted; pass it, or that of its authority, as --ca"
+    } else if has(&["UnsupportedCertVersion"]) {
+        "has X.509 version 1; issue one with a subjectAltName"
+    } else {
+        return format!("its certificate can't be used ({why}); issue a new one for a TLS server");
+    };
+    format!("its certificate {explained}")
 }
 
 /// A text from the outside as one short line.

@@ -1,12 +1,9 @@
 //! Git's smart HTTP transport.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
-
+use crate::auth::client::{Authorities, outside_config};
 use crate::env::egress::header::{
     ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, USER_AGENT,
 };
@@ -17,10 +14,10 @@ use crate::env::egress::{
 use crate::error::short_text;
 use crate::limits::{GIT_PACK_BYTES_MAX, GIT_REDIRECTS_MAX, GIT_REFS_BYTES_MAX};
 use crate::protocol::{
-    ADVERTISEMENT_TYPE, References, ServerCapabilities, list_request, parse_references,
+    ADVERTISEMENT_TYPE, CommitFetch, References, ServerCapabilities, list_request, parse_references,
 };
 use crate::reservation::Download;
-use crate::{Credentials, GitError, ObjectId};
+use crate::{Credentials, GitError};
 
 const DISCOVERY: &str = "/info/refs?service=git-upload-pack";
 /// Some forges serve the protocol only to agents that begin with `git/`.
@@ -72,17 +69,7 @@ impl HttpTransport {
 
     /// None if `pem` has no certificates, or an invalid one.
     pub(crate) fn trust(&mut self, pem: &[u8]) -> Option<()> {
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(pem) {
-            roots.add(certificate.ok()?).ok()?;
-        }
-        if roots.is_empty() {
-            return None;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider);
-        let builder = builder.with_safe_default_protocol_versions().ok()?;
-        let tls = Some(builder.with_root_certificates(roots).with_no_client_auth());
+        let tls = Some(outside_config(&Authorities::parse(pem).ok()?).ok()?);
         self.client =
             EgressClient::new(&self.egress, EgressRules { tls, ..EgressRules::new(self.route) });
         Some(())
@@ -107,13 +94,13 @@ impl HttpTransport {
         Ok(references)
     }
 
-    pub(crate) async fn fetch(&self, id: ObjectId) -> Result<Download, GitError> {
+    pub(crate) async fn fetch(&self, wanted: &mut CommitFetch) -> Result<Download, GitError> {
         let cached = self.cached().clone();
         let endpoint = match cached {
             Some(known) => known,
             None => self.discover(self.url.as_str(), &[]).await?.0,
         };
-        let request = endpoint.capabilities.fetch_request(id)?;
+        let request = endpoint.capabilities.fetch_request(wanted)?;
         self.post(&endpoint, request, GIT_PACK_BYTES_MAX).await
     }
 

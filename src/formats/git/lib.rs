@@ -4,6 +4,7 @@
 //! for calls to the outside, the limits and the simulation. Servers are not trusted: the ID of each
 //! object is computed from its contents. Never writes a repository to disk. Start at [`Remote`].
 
+use orch_auth as auth;
 use orch_env as env;
 use orch_model as model;
 

@@ -15,9 +15,32 @@ pub(crate) const ADVERTISEMENT_TYPE: &str = "application/x-git-upload-pack-adver
 const TRUNCATED: GitError = GitError::Invalid("the response is truncated");
 
 /// Requested in version 0, if offered. Azure DevOps refuses clients without `multi_ack`, which
-/// changes nothing for one that has no objects.
-const CAPABILITIES: [&str; 6] =
-    ["multi_ack_detailed", "multi_ack", "side-band-64k", "ofs-delta", "shallow", "no-progress"];
+/// changes nothing for one that has no objects; Dulwich those without `thin-pack`, likewise.
+const CAPABILITIES: [&str; 8] = [
+    "multi_ack_detailed",
+    "multi_ack",
+    "side-band-64k",
+    "thin-pack",
+    "ofs-delta",
+    "shallow",
+    "no-progress",
+    "filter",
+];
+
+/// A commit to fetch.
+pub(crate) struct CommitFetch {
+    pub(crate) id: ObjectId,
+    /// Larger files are not needed.
+    pub(crate) file_bytes_max: Option<usize>,
+    /// Whether the server was asked to leave those out.
+    pub(crate) is_filtered: bool,
+}
+
+impl CommitFetch {
+    pub(crate) fn all_files(id: ObjectId) -> Self {
+        Self { id, file_bytes_max: None, is_filtered: false }
+    }
+}
 
 /// A line as a packet.
 pub(crate) fn packet(line: &str) -> String {
@@ -89,22 +112,29 @@ impl ServerCapabilities {
         Ok(())
     }
 
-    /// Asks for a commit without its history.
-    pub(crate) fn fetch_request(&self, id: ObjectId) -> Result<String, GitError> {
+    /// Asks for a commit without its history, and sets `is_filtered`.
+    pub(crate) fn fetch_request(&self, wanted: &mut CommitFetch) -> Result<String, GitError> {
         let offered = CAPABILITIES.into_iter().zip(self.offered).filter(|(_, has)| *has);
-        let offered: Vec<&str> = offered.map(|(name, _)| name).collect();
+        let mut offered: Vec<&str> = offered.map(|(name, _)| name).collect();
         let has_side_band = self.is_version_2 || offered.contains(&"side-band-64k");
         if !has_side_band || !offered.contains(&"shallow") {
             let why = "the Git server lacks the capability shallow or side-band-64k; upgrade it";
             return Err(GitError::Settings(why.to_owned()));
         }
+        let max = wanted.file_bytes_max.filter(|_| offered.contains(&"filter"));
+        wanted.is_filtered = max.is_some();
+        // The limit is the smallest size that is left out.
+        let filter = max.map(|max| packet(&format!("filter blob:limit={}", max + 1)));
+        let (id, filter, done) = (wanted.id, filter.unwrap_or_default(), packet("done"));
         if self.is_version_2 {
             let want = format!("want {id}");
-            let lines = ["ofs-delta", "no-progress", "deepen 1", want.as_str(), "done"];
-            return Ok(command("fetch", &lines.map(packet).concat()));
+            let lines =
+                ["ofs-delta", "no-progress", "deepen 1", want.as_str()].map(packet).concat();
+            return Ok(command("fetch", &format!("{lines}{filter}{done}")));
         }
+        offered.retain(|name| *name != "filter" || max.is_some());
         let want = packet(&format!("want {id} {}", offered.join(" ")));
-        Ok(format!("{want}{}{FLUSH}{}", packet("deepen 1"), packet("done")))
+        Ok(format!("{want}{}{filter}{FLUSH}{done}", packet("deepen 1")))
     }
 }
 

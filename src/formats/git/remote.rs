@@ -8,7 +8,7 @@ use crate::env::{Env, Offload};
 use crate::http::HttpTransport;
 use crate::limits::{GIT_FETCH_TIMEOUT_MS, GIT_LIST_TIMEOUT_MS};
 use crate::model::time::Millis;
-use crate::protocol::{References, extract_pack};
+use crate::protocol::{CommitFetch, References, extract_pack};
 use crate::reservation::MemoryReservation;
 use crate::ssh::SshTransport;
 use crate::{Checkout, Credentials, GitError, ObjectId};
@@ -59,7 +59,7 @@ impl Remote {
         Ok(Self { transport, offload: env.offload })
     }
 
-    /// Trusts these authorities instead of those of the host.
+    /// Trusts these authorities, or the server's own certificate, instead of those of the host.
     ///
     /// # Errors
     /// `pem` has no valid certificate, or the URL is not HTTPS.
@@ -89,16 +89,44 @@ impl Remote {
     /// # Errors
     /// See [`GitError`]. Servers may refuse a commit that is not the tip of a reference.
     pub async fn fetch(&self, id: ObjectId) -> Result<Checkout, GitError> {
+        self.download(&mut CommitFetch::all_files(id)).await
+    }
+
+    /// A commit without the contents of files above this size, if the server can leave them out.
+    ///
+    /// # Errors
+    /// As [`Self::fetch`].
+    pub async fn fetch_small_files(
+        &self,
+        id: ObjectId,
+        bytes_max: usize,
+    ) -> Result<Checkout, GitError> {
+        let mut wanted = CommitFetch { id, file_bytes_max: Some(bytes_max), is_filtered: false };
+        match self.download(&mut wanted).await {
+            // A server that offers filters may refuse the one by size, in any way.
+            Err(
+                GitError::Refused(_)
+                | GitError::Status(..)
+                | GitError::Invalid(_)
+                | GitError::Connection(_),
+            ) if wanted.is_filtered => {}
+            result => return result,
+        }
+        self.fetch(id).await
+    }
+
+    async fn download(&self, wanted: &mut CommitFetch) -> Result<Checkout, GitError> {
         let response = match &self.transport {
-            GitTransport::Http(http) => within(GIT_FETCH_TIMEOUT_MS, http.fetch(id)).await?,
-            GitTransport::Ssh(ssh) => within(GIT_FETCH_TIMEOUT_MS, ssh.fetch(id)).await?,
+            GitTransport::Http(http) => within(GIT_FETCH_TIMEOUT_MS, http.fetch(wanted)).await?,
+            GitTransport::Ssh(ssh) => within(GIT_FETCH_TIMEOUT_MS, ssh.fetch(wanted)).await?,
         };
+        let (id, filter) = (wanted.id, wanted.file_bytes_max.filter(|_| wanted.is_filtered));
         let unpacked = self.offload.run(move || {
             let mut memory = MemoryReservation::default();
             memory.grow(response.len())?;
             let pack = extract_pack(&response)?;
             drop(response);
-            Checkout::from_pack(&pack, id)
+            Checkout::from_filtered_pack(&pack, id, filter)
         });
         unpacked.await.map_err(|error| GitError::Connection(error.to_string()))?
     }

@@ -11,16 +11,16 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use zeroize::Zeroizing;
 
+use crate::GitError;
 use crate::address::SshAddress;
 use crate::env::egress::{EgressError, Loopback};
 use crate::error::short_text;
 use crate::limits::{GIT_PACK_BYTES_MAX, GIT_REFS_BYTES_MAX};
 use crate::protocol::{
-    FLUSH, References, ServerCapabilities, list_request, next_packet, parse_references,
-    payload_size,
+    CommitFetch, FLUSH, References, ServerCapabilities, list_request, next_packet,
+    parse_references, payload_size,
 };
 use crate::reservation::Download;
-use crate::{GitError, ObjectId};
 
 const OPTIONS: [&str; 11] = [
     "BatchMode=yes",
@@ -56,10 +56,10 @@ impl SshTransport {
         Ok(references)
     }
 
-    pub(crate) async fn fetch(&self, id: ObjectId) -> Result<Download, GitError> {
+    pub(crate) async fn fetch(&self, wanted: &mut CommitFetch) -> Result<Download, GitError> {
         let (mut session, first) = self.connect().await?;
         let (server, _) = ServerCapabilities::parse(&first, &[])?;
-        let request = server.fetch_request(id)?;
+        let request = server.fetch_request(wanted)?;
         session.send(&request).await;
         if !server.is_version_2 {
             // The list of shallow commits.

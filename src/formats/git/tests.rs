@@ -6,7 +6,9 @@ use crate::env::egress::Loopback;
 use crate::limits::{GIT_DELTA_DEPTH_MAX, GIT_OBJECTS_MAX, GIT_TREE_DEPTH_MAX};
 use crate::memory::MemoryRepository;
 use crate::pack::{self, apply_delta, join_entries, write_entry};
-use crate::protocol::{ServerCapabilities, extract_pack, list_request, parse_references};
+use crate::protocol::{
+    CommitFetch, ServerCapabilities, extract_pack, list_request, parse_references,
+};
 use crate::{AllowedSigners, Checkout, Credentials, GitError, ObjectId, Remote, check_url};
 
 /// A commit in which each of `levels` directories has the next under all of these names.
@@ -73,7 +75,8 @@ fn no_truncated_or_changed_response_is_accepted() {
     assert_eq!(parse_references(&listed, &[]).unwrap()["refs/heads/main"], id);
     assert!((0..listed.len()).all(|end| parse_references(&listed[..end], &[]).is_err()));
     let (server, _) = ServerCapabilities::parse(&repository.answer(b"").1, &[]).unwrap();
-    let fetched = repository.answer(server.fetch_request(id).unwrap().as_bytes()).1;
+    let request = server.fetch_request(&mut CommitFetch::all_files(id)).unwrap();
+    let fetched = repository.answer(request.as_bytes()).1;
     assert!((0..fetched.len()).all(|end| extract_pack(&fetched[..end]).is_err()));
     let pack = extract_pack(&fetched).unwrap();
     assert_eq!(Checkout::from_pack(&pack, id).unwrap().read("a/b").unwrap().unwrap(), b"text");
@@ -82,6 +85,18 @@ fn no_truncated_or_changed_response_is_accepted() {
         changed[at] ^= 1;
         assert!(Checkout::from_pack(&changed, id).is_err(), "{at}");
     }
+}
+
+#[test]
+fn only_a_filter_excuses_a_missing_file() {
+    let tree: Vec<u8> = b"100755 a\0".iter().copied().chain([1; 20]).collect();
+    let commit = format!("tree {}\nauthor odd\n\nhello\n", ObjectId::of(Tree, &tree)).into_bytes();
+    let id = ObjectId::of(Commit, &commit);
+    let pack = pack::write(&[(Tree, tree), (Commit, commit)]);
+    assert!(matches!(Checkout::from_pack(&pack, id), Err(GitError::Invalid(_))));
+    let checkout = Checkout::from_filtered_pack(&pack, id, Some(9)).unwrap();
+    assert!(checkout.is_file("a") && checkout.is_executable("a") && !checkout.is_file(""));
+    assert!(checkout.write_tar(std::io::sink()).is_err());
 }
 
 #[test]

@@ -111,7 +111,7 @@ impl SourceReader<'_> {
     fn select(&mut self, listed: Vec<String>) -> ReadResult<Vec<String>> {
         let list = format!("{}.orchignore", self.root);
         let checkout = self.checkout;
-        let is_unread = |file: &str| !matches!(checkout.read(file), Ok(Some(_)));
+        let is_unread = |file: &str| !checkout.is_file(file);
         if listed.contains(&list) && is_unread(&list) {
             return Err(problem(&list, 0, "not found; check the link that leads to it"));
         }
@@ -157,11 +157,12 @@ impl SourceReader<'_> {
 
     /// Why a file that does not count may have been meant to.
     fn skip_warning(&self, file: &str) -> Option<&'static str> {
-        let Ok(Some(bytes)) = self.checkout.read(file) else {
+        if !self.checkout.is_file(file) {
             return Some(
                 "submodules and links that lead to nothing in the repository are not read",
             );
-        };
+        }
+        let bytes = self.checkout.read(file).ok()??;
         let start = String::from_utf8_lossy(&bytes[..bytes.len().min(1024)]);
         let first = start.lines().find(|line| line.starts_with(char::is_alphabetic))?;
         matches!(first.split_once(':')?.0, "job" | "services" | "variables" | "policy" | "groups")

@@ -5,6 +5,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use percent_encoding::percent_decode;
 
 use super::{find, source_id};
 use crate::auth::secret::{api_secret, digest};
@@ -71,7 +72,7 @@ pub(super) async fn remove_source_hook(
 }
 
 /// Makes a source poll now. The secret comes as `Authorization: Bearer SECRET` or `X-Gitlab-Token`,
-/// or signs the body in `X-Hub-Signature-256` or `X-Gitea-Signature`.
+/// or signs the body in `X-Hub-Signature-256`, `X-Hub-Signature` or `X-Gitea-Signature`.
 #[utoipa::path(
     post, path = "/v1/source-hooks/{name}", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
@@ -96,7 +97,8 @@ pub(super) async fn call_source_hook(
     // One answer for both cases, so that it does not reveal which sources exist.
     if !secret.is_some_and(|secret| is_authenticated(&secret, &headers, &body)) {
         return Err(unauthenticated(
-            "unknown source or secret; orch source hook NAME makes a new one",
+            "unknown source, or a missing or wrong secret; check that the webhook has the address \
+             and the newest secret of orch source hook, in GitLab as its secret token",
         )
         .into());
     }
@@ -109,11 +111,21 @@ fn is_authenticated(secret: &[u8], headers: &HeaderMap, body: &[u8]) -> bool {
     let named = text("x-gitlab-token")
         .map(str::as_bytes)
         .or_else(|| bearer(text("authorization")?.as_bytes()));
-    let signature =
-        text("x-gitea-signature").or_else(|| text("x-hub-signature-256")?.strip_prefix("sha256="));
+    let signature = text("x-gitea-signature").or_else(|| {
+        text("x-hub-signature-256").or_else(|| text("x-hub-signature"))?.strip_prefix("sha256=")
+    });
+    let signs = |bytes: &[u8]| signature.is_some_and(|text| is_signature(secret, bytes, text));
     // Digests are compared, so that the time says nothing about the secret.
     named.is_some_and(|named| digest(named) == digest(secret))
-        || signature.is_some_and(|signature| is_signature(secret, body, signature))
+        || signs(body)
+        || form_payload(body).is_some_and(|payload| signs(&payload))
+}
+
+/// The only field of a form. Gitea signs that, and GitHub the whole form.
+fn form_payload(body: &[u8]) -> Option<Vec<u8>> {
+    let field = body.strip_prefix(b"payload=")?.iter();
+    let spaced: Vec<u8> = field.map(|&byte| if byte == b'+' { b' ' } else { byte }).collect();
+    Some(percent_decode(&spaced).collect())
 }
 
 #[cfg(test)]
@@ -127,6 +139,7 @@ mod tests {
             ("authorization", "Bearer key"),
             ("x-gitlab-token", "key"),
             ("x-hub-signature-256", signature),
+            ("x-hub-signature", signature),
             ("x-gitea-signature", &signature[7..]),
         ] {
             let mut headers = HeaderMap::new();
@@ -134,6 +147,27 @@ mod tests {
             headers.insert(name, value.parse().unwrap());
             assert!(is_authenticated(b"key", &headers, b"{}"), "{name}");
             assert!(!is_authenticated(b"other", &headers, b"{}"), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_form_is_signed_by_its_payload_or_as_a_whole() {
+        let form = b"payload=%7B%22a%22%3A+%22b%2Bc%22%7D";
+        for (name, value) in [
+            (
+                "x-gitea-signature",
+                "c68ede10ed7fed73901bd5773a5a77727779625e3300f96b5ad6b4972381f45c",
+            ),
+            (
+                "x-hub-signature-256",
+                "sha256=b5aa1794246ce9a1a0e7f5d6c792716157743c5c680183beaf13ed801146284c",
+            ),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(name, value.parse().unwrap());
+            assert!(is_authenticated(b"key", &headers, form), "{name}");
+            assert!(!is_authenticated(b"other", &headers, form), "{name}");
+            assert!(!is_authenticated(b"key", &headers, b"payload=%7B%7D"), "{name}");
         }
     }
 }

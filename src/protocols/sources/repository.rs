@@ -8,7 +8,7 @@ use orch_git::{AllowedSigners, Checkout, GitError, ObjectId, Remote};
 use super::{files, one_line, previews};
 use crate::control::Context;
 use crate::jobfile::source::VariableDefinition;
-use crate::limits::{MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
+use crate::limits::{JOB_FILE_BYTES_MAX, MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
 use crate::model::certificate::RawBytes;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem};
@@ -123,9 +123,14 @@ impl Repository {
         let (name, names) = (&source.spec.reference, ref_names(&source.spec));
         let remote = self.remote(state, &source.spec).await?;
         let listed = remote.list_refs(&names).await.map_err(describe)?;
-        match names.iter().find_map(|name| listed.get(name)) {
-            Some(commit) => Ok(Some(commit.to_string())),
-            None => Err(missing_ref(name)),
+        let mut commits = names.iter().filter_map(|name| listed.get(name));
+        match (commits.next(), commits.next()) {
+            (Some(branch), Some(tag)) if branch != tag => Err(describe(format!(
+                "{name} is both a branch and a tag, at different commits; \
+                 use --ref refs/tags/{name} or --ref refs/heads/{name}"
+            ))),
+            (Some(commit), _) => Ok(Some(commit.to_string())),
+            (None, _) => Err(missing_ref(name)),
         }
     }
 
@@ -139,7 +144,8 @@ impl Repository {
         let object =
             commit.parse::<ObjectId>().map_err(|_| format!("{commit} is not a valid commit"))?;
         let remote = self.remote(state, spec).await?;
-        let checkout = remote.fetch(object).await.map_err(describe_fetch)?;
+        let checkout =
+            remote.fetch_small_files(object, JOB_FILE_BYTES_MAX).await.map_err(describe_fetch)?;
         let (state, id, spec) = (Box::new(state.clone()), self.id.clone(), spec.clone());
         let permit = self.context.work.commits.enter().await;
         permit.run(move |_| Arc::new(read(&state, &checkout, &id, &spec))).await.map_err(describe)

@@ -70,17 +70,28 @@ impl Authorities {
 /// # Errors
 /// The certificates can't be used.
 pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, CredentialsError> {
-    let judge = match authorities {
+    trusting(match authorities {
         Some(authorities) => TrustRoots::Cluster(verifier(&authorities.0)?, authorities.clone()),
         None => TrustRoots::Host(OnceLock::new()),
-    };
+    })
+}
+
+/// As [`config`], for a server outside the cluster: its certificate must name its address.
+///
+/// # Errors
+/// The certificates can't be used.
+pub fn outside_config(authorities: &Authorities) -> Result<ClientConfig, CredentialsError> {
+    trusting(TrustRoots::Outside(verifier(&authorities.0)?, authorities.clone()))
+}
+
+fn trusting(roots: TrustRoots) -> Result<ClientConfig, CredentialsError> {
     let provider = provider();
     let algorithms = provider.signature_verification_algorithms;
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(CredentialsError::new)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ApiServerVerifier { roots: judge, algorithms }))
+        .with_custom_certificate_verifier(Arc::new(ApiServerVerifier { roots, algorithms }))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
@@ -89,6 +100,7 @@ pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, Credent
 #[derive(Debug)]
 enum TrustRoots {
     Cluster(Arc<dyn ServerCertVerifier>, Authorities),
+    Outside(Arc<dyn ServerCertVerifier>, Authorities),
     Host(OnceLock<Result<HostVerifier, TlsError>>),
 }
 
@@ -133,10 +145,15 @@ impl ServerCertVerifier for ApiServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
         let cluster = match &self.roots {
-            TrustRoots::Cluster(_, trusted) if trusted.0.iter().any(|one| one == end_entity) => {
+            TrustRoots::Cluster(_, trusted) | TrustRoots::Outside(_, trusted)
+                if trusted.0.iter().any(|one| one == end_entity) =>
+            {
                 return verify_trusted(end_entity, name, now);
             }
             TrustRoots::Cluster(cluster, _) => cluster,
+            TrustRoots::Outside(outside, _) => {
+                return outside.verify_server_cert(end_entity, intermediates, name, ocsp, now);
+            }
             TrustRoots::Host(host) => {
                 let host = host.get_or_init(|| HostVerifier::new(provider()));
                 let host = host.as_ref().map_err(Clone::clone)?;

@@ -6,3 +6,4 @@ mod faults;
 mod files;
 pub mod fixture;
 mod ownership;
+mod servers;

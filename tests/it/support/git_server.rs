@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
+use rcgen::{CertifiedKey, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -40,7 +41,7 @@ pub struct GitServerState {
     pub fault: Option<GitFault>,
     /// `USER:PASSWORD`.
     pub login: Option<String>,
-    /// Like Azure DevOps: protocol version 0, and only with `multi_ack`.
+    /// Protocol version 0: like Azure DevOps only with `multi_ack`, like Dulwich with `thin-pack`.
     pub is_version_0: bool,
     root: PathBuf,
 }
@@ -58,21 +59,20 @@ pub struct GitServer {
 impl GitServer {
     /// With an empty repository on the branch `main`.
     pub fn start() -> Self {
-        Self::serve("http")
+        Self::serve("http", &self_signed())
     }
 
     pub fn start_tls() -> Self {
-        Self::serve("https")
+        Self::serve("https", &self_signed())
     }
 
-    fn serve(scheme: &str) -> Self {
+    pub fn serve(scheme: &str, made: &CertifiedKey<KeyPair>) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let root = tempfile::tempdir().unwrap();
         run(git_in(root.path()).args(["init", "-q", "-b", "main", "repo.git"]));
         let state = GitServerState { root: root.path().to_owned(), ..GitServerState::default() };
         let state = Arc::new(Mutex::new(state));
         let router: axum::Router = axum::Router::new().fallback(answer).with_state(state.clone());
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
         let tls = rustls::ServerConfig::builder().with_no_client_auth();
         let tls = tls.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
@@ -182,6 +182,10 @@ impl Drop for GitServer {
     }
 }
 
+fn self_signed() -> CertifiedKey<KeyPair> {
+    rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap()
+}
+
 fn git_in(directory: &Path) -> Command {
     let mut command = Command::new("git");
     command.current_dir(directory).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
@@ -234,7 +238,10 @@ fn respond(
         (Some(GitFault::Page), _) => return "Sign in".into_response(),
         (Some(GitFault::Moved(url)), _) => return redirect(url),
         (Some(GitFault::Lying(other)), Some(at)) => body.replace_range(at + 5..at + 45, other),
-        (_, Some(_)) if state.is_version_0 && !body.contains("multi_ack") => {
+        (_, Some(_))
+            if state.is_version_0
+                && !(body.contains("multi_ack") && body.contains("thin-pack")) =>
+        {
             return StatusCode::BAD_REQUEST.into_response();
         }
         _ => {}
