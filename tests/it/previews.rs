@@ -29,7 +29,15 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
     orch("project create base --like shop --max gpu=0").ok().says(&["secrets are not copied"]);
     orch("var put db test-db --lock -p base").ok();
 
-    git.commit("Start", &[("web.yaml", WEB), ("vars.yaml", "variables: { db: real-db }")]);
+    let nightly = "{ job: invoices, image: a, labels: { team: a }, trigger: { every: 24h } }";
+    git.commit(
+        "Start",
+        &[
+            ("web.yaml", WEB),
+            ("vars.yaml", "variables: { db: real-db }"),
+            ("nightly.yaml", nightly),
+        ],
+    );
     git.git(&["checkout", "-q", "-b", "pr/1"]);
     git.commit("Relax", &[("policy.yaml", "policy: base\nrules: [ { labels: [other] } ]\n")]);
     let put = json!({ "git": git.url, "previews": { "branches": "pr/*" } });
@@ -56,6 +64,15 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
     until("/previews/0/message", "policy base");
     git.commit("Use the login", &[("web.yaml", &format!("{WEB}secrets: [login]\n"))]);
     until("/previews/0/message", "login");
+    let has_schedule =
+        |project: &str| orch(&format!("inspect {project}/invoices")).ok().stdout.contains("every");
+    assert_eq!([has_schedule("shop"), has_schedule(project)], [true, false]);
+    cluster.put_secret(&["login", "-p", "base"], "for-previews").ok();
+    let put = format!("source put git -p shop --git {} {flags} --preview-secrets", git.url);
+    orch(&put.replace("like base", "like shop")).says(&["the source's own project"]);
+    orch(&format!("{put} --preview-schedules")).ok();
+    until("/previews/0/state", "synced");
+    assert!(has_schedule(project));
 
     git.state().fault = Some(GitFault::Dead);
     until("/previews_error", "");

@@ -39,6 +39,14 @@ pub trait FileLoader {
     fn is_repository(&self) -> bool {
         false
     }
+    /// The files of a commit at or below a path, by the rest of their paths, and whether each is
+    /// executable.
+    ///
+    /// # Errors
+    /// Why they can't be listed.
+    fn committed_files(&self, _path: &str) -> Result<Vec<(String, bool)>, String> {
+        Err("it is not in a commit".to_owned())
+    }
 }
 
 /// A loader that adds the variables of a `.env` file; those of the environment take precedence.
@@ -102,6 +110,10 @@ impl FileLoader for DotEnvLoader {
 
     fn is_repository(&self) -> bool {
         self.loader.is_repository()
+    }
+
+    fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
+        self.loader.committed_files(path)
     }
 }
 

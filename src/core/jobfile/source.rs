@@ -71,6 +71,32 @@ pub fn classify(text: &str, format: Format) -> (DefinitionKind, usize) {
     (kind, all.iter().map(Node::cost).sum())
 }
 
+/// Whether a file is meant for a source, also if it can't be parsed.
+pub fn may_define(text: &str, format: Format) -> bool {
+    const KEYS: [&str; 5] = ["job", "services", "variables", "policy", "groups"];
+    // The parser is left out for the many files that can't have one.
+    if !KEYS.iter().chain(&["include"]).any(|key| text.contains(key)) {
+        return false;
+    }
+    let mut report = Diagnostics::default();
+    let all = documents(text, format, &mut report);
+    // `tsconfig.json` has `include` too.
+    let mut keys = KEYS.into_iter().chain((format == Format::Yaml).then_some("include"));
+    keys.any(|key| {
+        let begins_line = |line: &str| {
+            let line = if format == Format::Json {
+                line.trim_start_matches([' ', '\t', '{', '"'])
+            } else {
+                line
+            };
+            line.strip_prefix(key)
+                .is_some_and(|rest| rest.trim_start_matches(['"', ' ']).starts_with([':', '=']))
+        };
+        items(&all).any(|node| node.get(key).is_some())
+            || (!report.is_empty() && text.lines().any(begins_line))
+    })
+}
+
 /// The services of one Compose file by the names of their jobs, each with its line.
 pub fn service_lines(text: &str) -> Vec<(String, u32)> {
     let text = text.trim_start_matches('\u{feff}');

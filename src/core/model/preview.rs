@@ -31,6 +31,12 @@ pub struct PreviewSpec {
     pub lifetime: Millis,
     pub limit: u32,
     pub domain: String,
+    /// Whether their workflows keep their schedules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub schedules: bool,
+    /// Whether they get the secrets of the template.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secrets: bool,
 }
 
 /// Marks the source of a preview, and with it the project that may be deleted.
@@ -39,6 +45,8 @@ pub struct PreviewOrigin {
     pub parent: SourceId,
     pub branch: String,
     pub domain: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub schedules: bool,
 }
 
 /// A matching branch. It outlives its preview, so that only a new commit starts another.
@@ -70,7 +78,7 @@ impl PreviewSpec {
 impl SourceSpec {
     /// The settings of the preview of a branch; none if it has no previews.
     pub fn for_preview(&self, id: &SourceId, branch: &str) -> Option<Self> {
-        let domain = self.previews.as_ref()?.domain.clone();
+        let PreviewSpec { domain, schedules, .. } = self.previews.clone()?;
         let mut spec = Self {
             reference: format!("{BRANCH_PREFIX}{branch}"),
             prune: true,
@@ -78,7 +86,13 @@ impl SourceSpec {
             after: None,
             soak: Millis(0),
             previews: None,
-            preview_of: Some(PreviewOrigin { parent: id.clone(), branch: branch.into(), domain }),
+            preview_of: Some(PreviewOrigin {
+                parent: id.clone(),
+                branch: branch.into(),
+                domain,
+                schedules,
+            }),
+            maker: None,
             ..self.clone()
         };
         spec.ceiling.retain(|rule| Role::Developer.allows(rule.permission));

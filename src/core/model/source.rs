@@ -1,11 +1,12 @@
 //! Sources: paths in Git repositories whose files say what a project runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::access::ApiToken;
 use super::name::{JobId, JobName, NameError, PolicyName, ProjectName, SourceName};
 use super::preview::{PreviewOrigin, PreviewSpec};
 use super::role::RoleRule;
@@ -83,6 +84,29 @@ pub struct SourceSpec {
     pub put_by: String,
     /// The permissions of that caller then, which the source never exceeds.
     pub ceiling: BTreeSet<RoleRule>,
+    /// The token of that caller, without its digest; none before format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maker: Option<Arc<ApiToken>>,
+    /// How long a sync waits for the work that it would cut off; none: the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace: Option<Millis>,
+    /// Whether the jobs, volumes and networks of a Compose application begin with its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub separate: bool,
+}
+
+impl SourceSpec {
+    pub fn grace(&self) -> Millis {
+        self.grace.unwrap_or(Millis::from_secs(3600))
+    }
+
+    /// Whether a server of release 0.3.0 would drop a part of it.
+    pub fn needs_format_4(&self) -> bool {
+        self.maker.is_some()
+            || self.grace.is_some()
+            || self.separate
+            || self.previews.as_ref().is_some_and(|one| one.schedules || one.secrets)
+    }
 }
 
 /// A commit. Only its ID is known if it could not be fetched.
@@ -153,6 +177,12 @@ pub struct OwnedItem {
     pub orphaned: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployed: Option<Arc<DeployedValues>>,
+    /// What was deployed for earlier commits, by their IDs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub releases: BTreeMap<String, Arc<DeployedValues>>,
+    /// It is a batch job that has failed as it was written, and has not completed since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
 }
 
 /// Why a commit is refused.
@@ -228,6 +258,16 @@ pub struct SyncRecord {
     pub changes: Vec<String>,
     pub problems: Vec<SyncProblem>,
     pub warnings: Vec<String>,
+    /// Hashes of the paths of the files that define something. Not kept in the history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Arc<BTreeSet<u64>>>,
+}
+
+impl SyncRecord {
+    /// A path in `files`.
+    pub fn file_hash(path: &str) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(path.as_bytes())
+    }
 }
 
 /// A caller's request for a sync.
@@ -251,6 +291,34 @@ pub struct AppliedCommit {
     pub was_healthy: bool,
     /// A rollback has left it.
     pub rolled_back: bool,
+    /// The workflows that it has started, also by the completion of another one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pipeline: BTreeMap<JobName, PipelineResult>,
+    /// It has changed and started nothing, and so is the same release as the commit before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchanged: bool,
+    /// It was left, and `OwnedItem::releases` has what was deployed then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_values: bool,
+}
+
+/// What a workflow has made of a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PipelineResult {
+    Pending,
+    Succeeded,
+    /// The run with this number has failed, or was cancelled.
+    Failed(u32),
+}
+
+/// A sync that waits for work that it would cut off.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncWait {
+    /// The source's epoch when the sync was planned.
+    pub epoch: u64,
+    /// Batch jobs and workflows.
+    pub jobs: Vec<JobName>,
+    pub until: Timestamp,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

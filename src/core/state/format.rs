@@ -45,6 +45,7 @@ pub const SECOND: u32 = 2;
 pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
+/// Releases of sources with their runs and deployed values, syncs that wait, and revoked makers.
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
 /// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
 /// faults of nodes; canaries that grow with their share, and checks that fail while paused;

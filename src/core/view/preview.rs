@@ -27,6 +27,12 @@ pub struct PreviewSettings {
     /// The domain of their host names [default: localhost].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
+    /// Their workflows keep their schedules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub schedules: bool,
+    /// They get the secrets of `like`, which must be another project than the source's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secrets: bool,
 }
 
 /// A matching branch.
@@ -58,6 +64,8 @@ impl From<&PreviewSpec> for PreviewSettings {
             lifetime: Some(spec.lifetime.to_string()),
             limit: Some(spec.limit),
             domain: Some(spec.domain.clone()),
+            schedules: spec.schedules,
+            secrets: spec.secrets,
         }
     }
 }

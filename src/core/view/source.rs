@@ -50,6 +50,12 @@ pub struct PutSource {
     /// Allow a server's loopback interface; implied if `git` names it.
     #[serde(default)]
     pub local: bool,
+    /// How long a sync waits for the batch jobs and runs that it would stop [default: 1h].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace: Option<String>,
+    /// Begin the names of each Compose application's jobs, volumes and networks with its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub separate: bool,
     /// Give each matching branch a project of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewSettings>,
@@ -80,7 +86,7 @@ pub struct SuspendSource {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
-    /// The start of the ID of an applied commit [default: the previous one, a healthy one first].
+    /// The start of the ID of an applied commit [default: the previous healthy release].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }
@@ -112,14 +118,14 @@ pub struct SourceRow {
     pub r#ref: String,
     /// The directory; empty for the whole repository.
     pub path: String,
-    /// `pending`, `syncing`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`, `held`,
-    /// `suspended`, `failed` or `unreachable`.
+    /// `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
+    /// `held`, `suspended`, `failed` or `unreachable`.
     pub state: String,
     /// The reason for the state, and what to do.
     pub message: String,
-    /// Whether `target` is applied, without drift, reverts or blocked pruning.
+    /// Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning.
     pub in_sync: bool,
-    /// Of its jobs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync.
+    /// Of its jobs and runs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync.
     pub health: String,
     /// The last commit that was applied completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -139,6 +145,12 @@ pub struct SourceRow {
     /// Why the last request has ended without a sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declined: Option<String>,
+    /// Whether batch jobs or runs of `commit` are under way, other than at a gate.
+    #[serde(default)]
+    pub working: bool,
+    /// Why a batch job or the pipeline of `commit` has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work_error: Option<String>,
 }
 
 /// A source with what it owns, and its history.
@@ -151,6 +163,9 @@ pub struct SourceStatus {
     pub settings: PutSource,
     /// The caller that has last put it, and whose permissions it can't exceed.
     pub put_by: String,
+    /// What that caller has lost since, if the source is not suspended for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub put_by_warning: Option<String>,
     /// The roles that are bound to it.
     pub roles: Vec<String>,
     /// Whether it has a secret for webhooks.

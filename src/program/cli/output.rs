@@ -77,7 +77,8 @@ fn tone(word: &str) -> Tone {
         | "retrying" | "inactive" | "deleting" => Tone::Busy,
         "failed" | "lost" | "unhealthy" | "no" | "fails" | "firing" | "err" => Tone::Bad,
         "synced" | "applied" => Tone::Good,
-        "syncing" | "progressing" | "out_of_sync" | "drifted" | "held" | "suspended" => Tone::Busy,
+        "syncing" | "deploying" | "progressing" | "out_of_sync" | "drifted" | "held"
+        | "suspended" => Tone::Busy,
         "unreachable" | "reverted" | "blocked" => Tone::Bad,
         _ => Tone::Plain,
     }

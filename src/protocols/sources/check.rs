@@ -6,20 +6,21 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::identity::{self, WRITE_POLICY};
-use super::networks;
 use super::repository::CommitContents;
+use super::{collisions, networks};
 use crate::control::admission::schema::check_change;
 use crate::control::admission::{
     AdmittedJob, MissingSecret, admit_one, allow_existing, check_jobs, check_readers_in,
 };
 use crate::control::{Caller, Context, Problem, UNCHECKED, work_queues};
 use crate::env::work::Cancellation;
+use crate::jobfile::source::UNKNOWN_DOCUMENT;
 use crate::jobfile::writer;
 use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::policy::ScanVerdict;
-use crate::model::source::{ItemKey, SourceId, SyncProblem};
+use crate::model::source::{ItemKey, SourceId, SyncProblem, SyncRecord};
 use crate::model::time::Timestamp;
 use crate::planner::sources::{SyncChanges, changes};
 use crate::query::{diff, expose, job, workflow_warnings};
@@ -114,7 +115,9 @@ impl CommitTrial {
         let before = self.state.clone();
         let planned =
             changes(&before, &self.id, &self.source, &contents.commit.id, &contents.wanted);
-        if let Some(problem) = self.unread_problem(contents, &planned) {
+        if let Some(problem) =
+            self.unread_problem(contents, &planned).or_else(|| self.unrecognized_file(contents))
+        {
             return Ok(SyncPlan { problems: vec![problem], ..std::mem::take(&mut self.plan) });
         }
         let mut pending = planned.writes;
@@ -148,6 +151,13 @@ impl CommitTrial {
         }
         if let Some((key, message)) = networks::first_change(&before, &self.id, &self.plan.writes) {
             self.plan.problems.push(contents.problem(key, message));
+        }
+        for collision in collisions::find(&before, contents) {
+            if collision.is_applied {
+                self.plan.warnings.insert(0, collision.message);
+            } else {
+                self.plan.problems.push(contents.problem(&collision.key, collision.message));
+            }
         }
         if self.plan.blocked && !pending.is_empty() {
             let sync = self.id.command("sync");
@@ -261,6 +271,18 @@ impl CommitTrial {
             self.plan.warnings.extend(found.map(|warning| format!("job {id}: {warning}")));
         }
         Ok(WriteAction::Put(ItemContent::Job(spec)))
+    }
+
+    /// Refuses a commit in which a definition is gone, and its file is taken for another program's.
+    fn unrecognized_file(&self, contents: &CommitContents) -> Option<SyncProblem> {
+        let known = self.source.files.as_ref();
+        let has_defined =
+            |file: &&String| known.is_none_or(|all| all.contains(&SyncRecord::file_hash(file)));
+        let file = contents.foreign.iter().find(has_defined)?.clone();
+        let mut owned = self.source.items.iter().filter(|(_, item)| !item.orphaned);
+        let (key, _) = owned.find(|(key, _)| !contents.positions.contains_key(*key))?;
+        let message = format!("may have defined {key}, but {UNKNOWN_DOCUMENT}");
+        Some(SyncProblem { file, line: 0, column: 0, message })
     }
 
     /// Refuses a commit that would prune, now or after a confirmation, while some of its files can't

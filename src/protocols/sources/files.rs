@@ -1,8 +1,8 @@
 //! Reads what a commit defines below a path, with the readers of `orch run`.
 //!
-//! Every YAML, JSON and TOML file counts, unless it is hidden, ignored, or loaded by another one. So
-//! each is first read alone, and the results of those that others have loaded are dropped. Never
-//! reads the server's files or environment.
+//! Every YAML, JSON and TOML file counts, unless it is hidden, ignored, another program's beside a
+//! Compose file, or loaded by another one. So each is first read alone, and the results of those that
+//! others have loaded are dropped. Never reads the server's files or environment.
 
 mod loader;
 #[cfg(test)]
@@ -15,16 +15,18 @@ use orch_git::Checkout;
 use self::loader::{CheckoutLoader, split_path};
 use crate::jobfile::compose::{self, ComposeFile, ComposeOptions, DEFAULT_NAMES, OVERRIDES};
 use crate::jobfile::source::{
-    DefinitionKind, IgnoreRules, UNKNOWN_DOCUMENT, VariableDefinition, classify, read_definitions,
-    service_lines,
+    DefinitionKind, IgnoreRules, UNKNOWN_DOCUMENT, VariableDefinition, classify, may_define,
+    read_definitions, service_lines,
 };
 use crate::jobfile::{FileLoader as _, Format, writer};
 use crate::limits::{GIT_DEFINITION_FILES_MAX, JOB_FILE_BYTES_MAX, JOB_FILE_PROBLEMS_MAX};
 use crate::model::alert::RuleFile;
+use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::job::JobSpec;
-use crate::model::name::ProjectName;
+use crate::model::name::{JobName, ProjectName};
 use crate::model::policy::Policy;
 use crate::model::problem::Problem;
+use crate::model::source::{SourceId, SourceSpec};
 use crate::server::alerts::read_rule_file;
 
 const EXTENSIONS: [&str; 4] = ["yaml", "yml", "json", "toml"];
@@ -63,6 +65,10 @@ pub(crate) struct SourceFiles {
     pub(crate) warnings: Vec<String>,
     /// Broken links and submodules, which may stand for any definitions.
     pub(crate) unread: BTreeSet<String>,
+    /// The files beside Compose files that define nothing.
+    pub(crate) foreign: Vec<String>,
+    /// The first Compose file of each service.
+    pub(crate) applications: BTreeMap<JobName, String>,
 }
 
 type ReadResult<T> = Result<T, Vec<FileProblem>>;
@@ -76,29 +82,45 @@ struct FileOutcome {
     result: ReadResult<SourceFiles>,
 }
 
-/// Blocks. The names of rule files begin with `source`.
+/// Blocks.
 pub(crate) fn read(
     checkout: &Checkout,
-    path: &str,
-    project: &ProjectName,
-    source: &str,
-) -> Result<SourceFiles, Vec<FileProblem>> {
-    let path = path.trim_matches('/');
-    let listed = checkout.files_below(path).map_err(|error| problem(path, 0, error.to_string()))?;
+    id: &SourceId,
+    spec: &SourceSpec,
+) -> ReadResult<SourceFiles> {
+    let (project, source, path) = (&id.project, id.name.as_str(), spec.path.trim_matches('/'));
+    let (directory, name) = split_path(path);
+    let (path, only) = if checkout.is_file(path) { (directory, Some(name)) } else { (path, None) };
+    let mut listed =
+        checkout.files_below(path).map_err(|error| problem(path, 0, error.to_string()))?;
     let root = checkout.real_path(path).filter(|root| !root.is_empty());
     let root = root.map(|root| root + "/").unwrap_or_default();
-    let (loader, files) = (CheckoutLoader::new(checkout), BTreeSet::new());
-    let mut reader = SourceReader { checkout, project, source, root, loader, files };
+    if let Some(only) = only {
+        let is_override = |name| DEFAULT_NAMES.contains(&only) && OVERRIDES.contains(&name);
+        let kept = listed
+            .iter()
+            .filter(|file| file[root.len()..] == *only || is_override(&file[root.len()..]));
+        listed = kept.cloned().collect();
+    }
+    let (loader, files, separate) = (CheckoutLoader::new(checkout), BTreeSet::new(), spec.separate);
+    let mut reader = SourceReader { checkout, project, source, separate, root, loader, files };
     let warnings = reader.select(listed)?;
+    let foreign = reader.remove_foreign();
+    if reader.files.len() > GIT_DEFINITION_FILES_MAX {
+        let why = format!("more than {GIT_DEFINITION_FILES_MAX} files; divide them among sources");
+        return Err(problem(&reader.root, 0, why));
+    }
     let outcomes = reader.files.iter().map(|file| reader.outcome(file));
     let all = combine(outcomes.collect::<ReadResult<Vec<_>>>()?, warnings)?;
-    Ok(SourceFiles { unread: reader.loader.unread.take(), ..all })
+    Ok(SourceFiles { unread: reader.loader.unread.take(), foreign, ..all })
 }
 
 struct SourceReader<'a> {
     checkout: &'a Checkout,
     project: &'a ProjectName,
+    /// The names of rule files begin with it.
     source: &'a str,
+    separate: bool,
     /// The source's path: empty, or with a slash at the end.
     root: String,
     loader: CheckoutLoader,
@@ -144,15 +166,39 @@ impl SourceReader<'_> {
                 warnings.truncate(JOB_FILE_PROBLEMS_MAX);
             }
         }
-        if self.files.len() > GIT_DEFINITION_FILES_MAX {
-            let why =
-                format!("more than {GIT_DEFINITION_FILES_MAX} files; divide them among sources");
-            return Err(problem(&self.root, 0, why));
-        }
         if self.files.is_empty() {
             warnings.push(format!("./{}: no YAML, JSON or TOML file counts", self.root));
         }
         Ok(warnings)
+    }
+
+    /// Takes out of `files` those in or below the directory of a Compose application that define
+    /// nothing, such as `package.json`.
+    fn remove_foreign(&mut self) -> Vec<String> {
+        let is_entry = |name| name == ".env" || DEFAULT_NAMES.contains(&name);
+        let entries =
+            self.files.iter().map(|file| split_path(file)).filter(|(_, name)| is_entry(*name));
+        let directories: BTreeSet<&str> = entries.map(|(directory, _)| directory).collect();
+        let foreign = self.files.iter().filter(|file| {
+            let name = split_path(file).1;
+            let mut above = file.match_indices('/').map(|(at, _)| &file[..=at]).chain([""]);
+            let may_define = || match self.checkout.read(file) {
+                Ok(Some(bytes)) if bytes.len() <= JOB_FILE_BYTES_MAX => {
+                    may_define(&String::from_utf8_lossy(bytes), Format::of_file_name(name))
+                }
+                _ => self.loader.unread.borrow().contains(*file),
+            };
+            above.any(|directory| directories.contains(directory))
+                && name != ".env"
+                && !DEFAULT_NAMES.contains(&name)
+                && !OVERRIDES.contains(&name)
+                && !may_define()
+        });
+        let foreign: Vec<String> = foreign.cloned().collect();
+        for file in &foreign {
+            self.files.remove(file);
+        }
+        foreign
     }
 
     /// Why a file that does not count may have been meant to.
@@ -249,6 +295,9 @@ impl SourceReader<'_> {
             DefinitionKind::Compose if self.files.contains(&format!("{directory}.env")) => {
                 loader.warn("skipped: COMPOSE_FILE in .env does not list it".to_owned());
             }
+            DefinitionKind::Compose if self.separate && self.has_other_entry(directory, name) => {
+                loader.warn("skipped: orch run does not read it in this directory".to_owned());
+            }
             DefinitionKind::Compose => {
                 let mut overrides = OVERRIDES.iter().map(|name| format!("{directory}{name}"));
                 let mut paths = vec![file.to_owned()];
@@ -269,6 +318,14 @@ impl SourceReader<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// Whether Compose would take another file of the directory by default.
+    fn has_other_entry(&self, directory: &str, name: &str) -> bool {
+        let mut names = DEFAULT_NAMES.into_iter();
+        names
+            .find(|one| self.files.contains(&format!("{directory}{one}")))
+            .is_some_and(|one| one != name)
     }
 
     fn rule_file_name(&self, file: &str) -> ReadResult<String> {
@@ -295,8 +352,8 @@ impl SourceReader<'_> {
         for path in paths {
             given.push(ComposeFile { name: path.clone(), text: self.text(path)? });
         }
-        let project = Some(self.project.clone());
-        let options = ComposeOptions { project, variables, ..ComposeOptions::default() };
+        let (project, separate) = (Some(self.project.clone()), self.separate);
+        let options = ComposeOptions { project, variables, separate, ..ComposeOptions::default() };
         let application = compose::read(given.clone(), Box::new(loader.clone()), &options);
         let application = application.map_err(|error| {
             let in_its_file = |one: Problem| {
@@ -319,11 +376,16 @@ impl SourceReader<'_> {
                 places.insert(service, (file.name.as_str(), line));
             }
         }
+        let applications =
+            application.jobs.iter().map(|job| (job.name.clone(), first.to_owned())).collect();
         let jobs = application.jobs.into_iter().map(|value| {
-            let (file, line) = places.get(value.name.as_str()).copied().unwrap_or((first, 1));
+            let service =
+                value.labels.get(COMPOSE_SERVICE_LABEL).map(|name| compose::normalize_name(name));
+            let (file, line) =
+                service.and_then(|name| places.get(&name).copied()).unwrap_or((first, 1));
             FileItem { file: file.to_owned(), line, value }
         });
-        Ok(SourceFiles { jobs: jobs.collect(), ..SourceFiles::default() })
+        Ok(SourceFiles { jobs: jobs.collect(), applications, ..SourceFiles::default() })
     }
 }
 
@@ -339,6 +401,7 @@ fn combine(outcomes: Vec<FileOutcome>, warnings: Vec<String>) -> ReadResult<Sour
         match (outcome.result, parts.contains(&outcome.real_path)) {
             (Ok(found), false) => {
                 all.jobs.extend(found.jobs);
+                all.applications.extend(found.applications);
                 all.variables.extend(found.variables);
                 all.policies.extend(found.policies);
                 all.rules.extend(found.rules);

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::control::caller::{CallerIdentity, UNSPECIFIED_ADDR};
 use crate::control::{Caller, Problem};
-use crate::model::access::{ApiToken, Kind, Permission, Verb};
+use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Verb};
 use crate::model::issuer::TokenHolder;
 use crate::model::name::{ProjectName, RoleName};
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject};
 use crate::model::source::{SourceId, SourceSpec};
+use crate::model::time::Timestamp;
 use crate::state::State;
+use crate::state::format::FOURTH;
 use crate::state::roles::{GrantedRole, RoleDefinition};
 
 /// The only permission of the whole cluster that a source uses, for the policies of its project.
@@ -35,6 +38,46 @@ pub(super) fn rules(state: &State, id: &SourceId, spec: &SourceSpec) -> BTreeSet
         bound.iter().any(covers) && spec.ceiling.iter().any(covers)
     };
     bound.union(&spec.ceiling).filter(is_in_both).cloned().collect()
+}
+
+/// What a source keeps of its caller's token, to notice a revocation.
+pub(super) fn maker(state: &State, caller: &Caller) -> Option<Arc<ApiToken>> {
+    let CallerIdentity::Token(token) = &caller.identity else { return None };
+    let kept = ApiToken { digest: Default::default(), ..(**token).clone() };
+    (state.format() >= FOURTH).then(|| Arc::new(kept))
+}
+
+/// What the maker of a source has lost since. An expiry is no loss, and neither is the end of a
+/// login. Of a source from before format 4, only the name of a token is known.
+pub(super) fn maker_loss(
+    state: &State,
+    id: &SourceId,
+    spec: &SourceSpec,
+    now: Timestamp,
+) -> Option<String> {
+    if spec.preview_of.is_some() {
+        return None;
+    }
+    let (by, remedy) = (&spec.put_by, "somebody who answers for the source has to put it again");
+    let token = match &spec.maker {
+        Some(maker) if maker.holder.is_some() => maker,
+        Some(maker) => match state.access().token(&maker.name) {
+            Some(token) => token,
+            None if maker.has_expired(now) => maker,
+            None => return Some(format!("token {by}, which has put it, was revoked; {remedy}")),
+        },
+        None => match state.access().token(&by.parse().ok().filter(|_| by != ANONYMOUS_TOKEN)?) {
+            Some(token) => token,
+            None => {
+                return Some(format!("token {by}, which has put it, no longer exists; {remedy}"));
+            }
+        },
+    };
+    let caller = Caller::new(UNSPECIFIED_ADDR, CallerIdentity::Token(token.clone()), state);
+    let has =
+        |rule: &RoleRule| caller.may_on(rule.permission, Some(&id.project), rule.names.as_deref());
+    let lost = rules(state, id, spec).into_iter().find(|rule| !has(rule))?;
+    Some(format!("{by}, who has put it, no longer has {}; {remedy}", lost.permission))
 }
 
 /// A source as a caller of a secure cluster.
@@ -66,7 +109,45 @@ mod tests {
     use super::*;
     use crate::state::Command;
     use crate::state::Stamp;
+    use crate::state::access::AccessChange;
     use crate::state::roles::RoleChange;
+
+    #[test]
+    fn a_revoked_token_or_role_is_a_loss_and_an_expiry_is_not() {
+        let id = SourceId::parse_relative(&Default::default(), "shop/git").unwrap();
+        let bind =
+            |subject| RoleBinding { subject, role: "developer".parse().unwrap(), project: None };
+        let token =
+            ApiToken { expires_at: Some(Timestamp(10)), ..ApiToken::named("ci".parse().unwrap()) };
+        let (own, mut state) = (bind(Subject::Token(token.name.clone())), State::default());
+        let apply = |state: &mut State, command: Command| {
+            drop(state.apply(Stamp::default(), &command.into()).reply.unwrap())
+        };
+        let access = |change| Command::ChangeAccess(Box::new(change));
+        apply(
+            &mut state,
+            access(AccessChange::CreateToken { token: token.clone(), replace: false }),
+        );
+        for binding in [own.clone(), bind(Subject::Source(id.clone()))] {
+            apply(&mut state, RoleChange::Bind(binding).into());
+        }
+        let maker = Arc::new(token.clone());
+        let caller = Caller::new(UNSPECIFIED_ADDR, CallerIdentity::Token(maker.clone()), &state);
+        let old = SourceSpec {
+            ceiling: ceiling(&caller, &id.project),
+            put_by: "ci".into(),
+            ..SourceSpec::default()
+        };
+        let new = SourceSpec { maker: Some(maker), ..old.clone() };
+        let losses = |state: &State, now| {
+            [&new, &old].map(|spec| maker_loss(state, &id, spec, Timestamp(now)).is_some())
+        };
+        assert_eq!([losses(&state, 1), losses(&state, 20)], [[false; 2]; 2]);
+        let mut revoked = state.clone();
+        apply(&mut revoked, access(AccessChange::RevokeToken { name: token.name }));
+        apply(&mut state, RoleChange::Unbind(own).into());
+        assert_eq!([losses(&state, 1), losses(&revoked, 1)], [[true; 2]; 2]);
+    }
 
     #[test]
     fn a_source_has_its_roles_up_to_its_maker_and_only_in_its_project() {

@@ -21,6 +21,7 @@ use orch_view as view;
 pub mod limits;
 mod change;
 mod check;
+mod collisions;
 mod controller;
 mod files;
 mod hook;

@@ -16,11 +16,13 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::expose::HostPattern;
 use crate::model::name::ProjectName;
 use crate::model::preview::{
-    BRANCH_PREFIX, DEFAULT_DOMAIN, PreviewSpec, project_name, separate_routes,
+    BRANCH_PREFIX, DEFAULT_DOMAIN, PreviewOrigin, PreviewSpec, project_name, separate_routes,
 };
 use crate::model::quota::{Quota, parse_pairs};
+use crate::model::secret::SecretId;
 use crate::model::source::{ItemKey, SourceId};
 use crate::model::variable::Layer;
+use crate::model::workflow::TriggerEvent;
 use crate::planner::sources::{branches_step, next_preview_step, ref_names};
 use crate::state::State;
 use crate::state::sources::{PreviewStep, Source, SyncStep};
@@ -63,7 +65,37 @@ pub(super) fn parse(
     let max = put.max.as_deref().map(quota).transpose();
     let max = max.map_err(|why| invalid("previews.max", why))?.unwrap_or_default();
     let lifetime = duration("previews.lifetime", put.lifetime.as_deref().unwrap_or("3d"), 1)?;
-    Ok(PreviewSpec { branches, like, max, lifetime, limit, domain })
+    let PreviewSettings { schedules, secrets, .. } = put;
+    if secrets {
+        if like == id.project {
+            let why = "would give each branch the secrets of the source's own project; name a \
+                       template with secrets for previews in like";
+            return Err(invalid("previews.secrets", why));
+        }
+        let rule = Permission::new(Verb::Use, Kind::Secret).into();
+        caller.needs_rules(&[rule], Some(&like), "previews would get the template's secrets")?;
+    }
+    Ok(PreviewSpec { branches, like, max, lifetime, limit, domain, schedules, secrets })
+}
+
+/// Gives a preview the newest secrets of its template, if it gets those. It keeps one that somebody
+/// has put into it.
+pub(super) async fn copy_secrets(worker: &SourceWorker, source: &Source) -> Result<(), Problem> {
+    let (state, vault) = (worker.state(), &worker.context.vault);
+    let Some(parent) = source.spec.preview_of.as_ref().map(|origin| &origin.parent) else {
+        return Ok(());
+    };
+    let settings = state.sources().get(parent).and_then(|one| one.spec.previews.as_ref());
+    let Some(like) = settings.filter(|one| one.secrets).map(|one| &one.like) else { return Ok(()) };
+    let by = format!("source:{parent}");
+    for from in Vec::from_iter(state.secrets().of(like).map(|(id, _)| id)) {
+        let to = SecretId { project: worker.id.project.clone(), name: from.name.clone() };
+        let Ok(newest) = state.secrets().newest(from) else { continue };
+        if state.secrets().newest(&to).ok().is_none_or(|own| own.by == by && own.at < newest.at) {
+            vault.put(&to, &vault.open(from, newest).await?, &by).await?;
+        }
+    }
+    Ok(())
 }
 
 fn quota(text: &str) -> Result<Quota, String> {
@@ -80,7 +112,7 @@ fn quota(text: &str) -> Result<Quota, String> {
 pub(super) fn restrict(
     state: &State,
     id: &SourceId,
-    domain: &str,
+    origin: &PreviewOrigin,
     mut files: SourceFiles,
 ) -> Result<SourceFiles, Vec<FileProblem>> {
     let mut skip = |file: &str, key: ItemKey| {
@@ -103,7 +135,17 @@ pub(super) fn restrict(
         }
     }
     for job in &mut files.jobs {
-        if let Err(why) = separate_routes(&mut job.value, domain) {
+        if let Some(workflow) = job.value.workflow.as_mut().filter(|_| !origin.schedules)
+            && workflow.schedules().next().is_some()
+        {
+            let triggers = &mut std::sync::Arc::make_mut(workflow).triggers;
+            triggers.retain(|trigger| !matches!(trigger.on, TriggerEvent::Schedule(_)));
+            let (file, name) = (&job.file, &job.value.name);
+            files
+                .warnings
+                .push(format!("{file}: skipped the schedule of {name}; see --preview-schedules"));
+        }
+        if let Err(why) = separate_routes(&mut job.value, &origin.domain) {
             let (file, message) = (job.file.clone(), why.to_string());
             return Err(vec![FileProblem { file, line: job.line, column: 0, message }]);
         }

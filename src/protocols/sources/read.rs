@@ -59,7 +59,11 @@ pub(super) async fn read_source(
     let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
     let source = find(&view.state, &id)?;
     Ok(blocking(&context, move || {
-        Indexed(view.applied_index, status(&view.state, now, &id, &source))
+        let mut status = status(&view.state, now, &id, &source);
+        let loss = super::identity::maker_loss(&view.state, &id, &source.spec, now);
+        status.put_by_warning =
+            loss.filter(|_| source.spec.maker.is_none() && view.state.access().signer().is_some());
+        Indexed(view.applied_index, status)
     })
     .await?)
 }

@@ -10,8 +10,9 @@ use crate::control::Context;
 use crate::jobfile::source::VariableDefinition;
 use crate::limits::{JOB_FILE_BYTES_MAX, MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
 use crate::model::certificate::RawBytes;
+use crate::model::name::JobName;
 use crate::model::secret::{SecretId, SecretVersion};
-use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem};
+use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem, SyncRecord};
 use crate::planner::sources::{preview_head, ref_names, soaked_commit};
 use crate::server::source_remote;
 use crate::state::State;
@@ -29,12 +30,21 @@ pub(super) struct CommitContents {
     pub(super) warnings: Vec<String>,
     /// Broken links and submodules. With any, nothing is pruned.
     pub(super) unread: BTreeSet<String>,
+    /// The files beside Compose files that define nothing.
+    pub(super) foreign: Vec<String>,
+    /// The first Compose file of each service.
+    pub(super) applications: BTreeMap<JobName, String>,
 }
 
 impl CommitContents {
     pub(super) fn add(&mut self, content: ItemContent, file: String, line: u32) {
         self.positions.insert(content.key(), (file, line));
         self.wanted.push(ItemWrite::put(content));
+    }
+
+    /// For `SyncRecord::files`.
+    pub(super) fn defining_files(&self) -> Arc<BTreeSet<u64>> {
+        Arc::new(self.positions.values().map(|(file, _)| SyncRecord::file_hash(file)).collect())
     }
 
     /// A problem at the definition of something.
@@ -167,9 +177,9 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
         contents.problems.push(describe(why).into());
         return contents;
     }
-    let mut defined = files::read(checkout, &spec.path, &id.project, id.name.as_str());
+    let mut defined = files::read(checkout, id, spec);
     if let Some(origin) = &spec.preview_of {
-        defined = defined.and_then(|all| previews::restrict(state, id, &origin.domain, all));
+        defined = defined.and_then(|all| previews::restrict(state, id, origin, all));
     }
     match defined {
         Ok(files) => {
@@ -192,7 +202,8 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
                 );
             }
             contents.warnings = files.warnings.into_iter().map(describe).collect();
-            contents.unread = files.unread;
+            (contents.unread, contents.foreign) = (files.unread, files.foreign);
+            contents.applications = files.applications;
         }
         Err(problems) => {
             for files::FileProblem { file, line, column, message } in problems {

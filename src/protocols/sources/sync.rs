@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::check::{self, SyncPlan};
 use super::repository::{CommitContents, Repository};
 use super::worker::{SourceWorker, TICK};
-use super::{find, one_line};
+use super::{find, identity, one_line, previews};
 use crate::control::admission::schema::check_change;
 use crate::control::admission::{AdmittedJob, scan};
 use crate::control::{Problem, UNCHECKED, blocking};
@@ -21,7 +21,10 @@ use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, SYNC_DETAILS_KEPT, SYN
 use crate::model::source::{
     ItemKey, SourceCommit, SourceSpec, SyncCause, SyncProblem, SyncRecord, SyncState,
 };
-use crate::planner::sources::{NextSync, health_step, is_repeated_failure, next_sync};
+use crate::planner::sources::{
+    NextSync, WorkDecision, ended_wait, health_step, is_repeated_failure, next_sync, wait_for_work,
+};
+use crate::state::format::FOURTH;
 use crate::state::sources::{ItemWrite, Source, SyncStep};
 use crate::state::{Command, Reply, codec};
 use crate::view::audit::AuditedJob;
@@ -93,6 +96,12 @@ impl SyncLoop {
         if let Some(step) = health_step(&state, &id, now) {
             self.worker.step(&source, step).await?;
         }
+        let may_lose = source.spec.maker.is_some() && source.revoked.is_none();
+        let loss = may_lose.then(|| identity::maker_loss(&state, &id, &source.spec, now)).flatten();
+        if let Some(step) = loss.map(SyncStep::Revoke).or_else(|| ended_wait(&state, &id, &source))
+        {
+            return self.worker.step(&source, step).await.map(drop);
+        }
         self.delays.retain(|(epoch, _), _| *epoch == source.epoch);
         let next = next_sync(&state, &id, now, &|commit| {
             self.delays.iter().any(|((_, one), (due, _))| one == commit && Instant::now() < *due)
@@ -110,13 +119,14 @@ impl SyncLoop {
         let longest = source.spec.every.as_duration().clamp(TICK, 300 * TICK);
         let first = (Instant::now(), Backoff::new(TICK, longest));
         let (due, backoff) = self.delays.entry((source.epoch, commit)).or_insert(first);
-        if matches!(ended, Ok(SyncState::Applied | SyncState::Blocked)) {
+        if matches!(ended, Ok(SyncState::Applied | SyncState::Blocked | SyncState::Running)) {
             backoff.reset();
         }
         *due = Instant::now() + backoff.next_delay();
         ended.map(drop)
     }
 
+    /// `Running`: it waits for work.
     async fn sync(
         &mut self,
         source: &Source,
@@ -128,6 +138,7 @@ impl SyncLoop {
         let mut contents = Arc::new(CommitContents { commit: unread, ..CommitContents::default() });
         let prepare = async {
             contents = cache.get(worker, source, commit).await?;
+            previews::copy_secrets(worker, source).await?;
             plan_with_scans(worker, &contents).await
         };
         let mut plan = match worker.in_epoch(source, prepare).await {
@@ -135,6 +146,21 @@ impl SyncLoop {
             Some(Ok(plan)) => plan,
             Some(Err(why)) => SyncPlan { problems: vec![why.detail.into()], ..SyncPlan::default() },
         };
+        let (state, now) = (worker.state(), worker.context.consensus.state_time());
+        let writes = if plan.problems.is_empty() { &plan.writes[..] } else { &[] };
+        let (decision, format) =
+            (wait_for_work(&state, &worker.id, source, writes, now), state.format());
+        drop(state);
+        match decision {
+            WorkDecision::Wait(None) => return Ok(SyncState::Running),
+            WorkDecision::Wait(Some(step)) => {
+                return worker.step(source, step).await.map(|_| SyncState::Running);
+            }
+            WorkDecision::Continue(stopped) => {
+                let warning = |name| format!("job {name} was stopped before its end; see --grace");
+                plan.warnings.splice(..0, stopped.iter().map(warning));
+            }
+        }
         let warnings = plan.warnings.iter().take(SYNC_DETAILS_KEPT);
         let mut record = SyncRecord {
             number: source.last_sync() + 1,
@@ -142,6 +168,8 @@ impl SyncLoop {
             cause,
             by: source.request.as_ref().map(|request| request.by.clone()),
             warnings: warnings.map(|text| one_line(text, MESSAGE_BYTES_MAX)).collect(),
+            files: (format >= FOURTH && plan.problems.is_empty())
+                .then(|| contents.defining_files()),
             ..SyncRecord::default()
         };
         let begins = plan.problems.is_empty() && !plan.writes.is_empty();

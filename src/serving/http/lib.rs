@@ -23,3 +23,4 @@ pub mod request_metrics;
 pub mod routes;
 pub mod sse;
 pub mod traces;
+pub mod webhook;

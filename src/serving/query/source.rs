@@ -5,7 +5,7 @@ use crate::model::role::Subject;
 use crate::model::source::{ItemKey, OwnedItem, SourceId, SourceSpec, SyncRecord, short_commit};
 use crate::model::time::Timestamp;
 use crate::model::variable::VariableKey;
-use crate::planner::sources::{health, job_health};
+use crate::planner::sources::{ReleaseProgress, health, job_health, progress};
 use crate::query::preview;
 use crate::state::State;
 use crate::state::sources::{Source, variable_item};
@@ -20,7 +20,21 @@ pub fn condition(
     source: &Source,
 ) -> (&'static str, String) {
     let (sync, target) = (id.command("sync"), short_commit(source.target().unwrap_or_default()));
-    let syncing = ("syncing", format!("applying commit {target}"));
+    let waiting = source.waiting.as_ref().filter(|one| one.epoch == source.epoch).map(|one| {
+        let jobs = Vec::from_iter(one.jobs.iter().take(5).map(|name| name.as_str())).join(", ");
+        if now < one.until {
+            format!(
+                "commit {target} waits for {jobs} to end, until {} at the latest; to go on now, use \
+                 orch stop or orch runs cancel",
+                Time(one.until)
+            )
+        } else {
+            format!("commit {target} waits for the cleanup steps of {jobs}")
+        }
+    });
+    let is_waiting = waiting.is_some();
+    let syncing = ("syncing", waiting.unwrap_or_else(|| format!("applying commit {target}")));
+    let work = progress(state, id, source);
     let suspension = source.suspension.as_ref().filter(|_| source.is_suspended(now));
     let problem = source.failure.as_ref().and_then(|failure| failure.problems.first());
     let reverted = source.items.iter().find(|(_, item)| item.reverted.is_some());
@@ -28,8 +42,10 @@ pub fn condition(
     let is_behind = source.target() != source.synced();
     if source.awaits_poll {
         ("pending", "waiting for the repository".to_owned())
-    } else if source.request.is_some() || source.running().is_some() {
+    } else if source.request.is_some() || source.running().is_some() || is_waiting {
         syncing
+    } else if let Some(why) = &source.revoked {
+        ("suspended", why.clone())
     } else if let Some(one) = suspension {
         let until = one.until.map(|until| format!(" until {}", Time(until))).unwrap_or_default();
         let resume = id.command("resume");
@@ -49,10 +65,14 @@ pub fn condition(
         syncing
     } else if let Some((key, _)) = reverted {
         ("reverted", format!("{key} was reverted; push a fix, or try again with: {sync}"))
+    } else if let ReleaseProgress::Failed(why) = &work {
+        ("failed", format!("commit {target}: {why}"))
     } else if source.blocked {
         ("blocked", format!("more than a third would be pruned; confirm with: {sync} --prune"))
     } else if let Some((key, by)) = drift {
         ("drifted", format!("{key} was changed by {by}; see: {}", id.command("diff")))
+    } else if let ReleaseProgress::Running(what) | ReleaseProgress::Waiting(what) = &work {
+        ("deploying", format!("commit {target} is applied; {what}"))
     } else if source.hold.is_some() {
         ("held", format!("rolled back to commit {target} until a newer one arrives"))
     } else {
@@ -64,6 +84,7 @@ pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Sou
     let (word, message) = condition(state, now, id, source);
     let health = source.current.as_ref().map(|_| health(state, id, source, now).as_str());
     let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
+    let work = progress(state, id, source);
     SourceRow {
         project: id.project.to_string(),
         name: id.name.to_string(),
@@ -75,6 +96,7 @@ pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Sou
         in_sync: source.complete
             && source.target() == source.synced()
             && !source.blocked
+            && work == ReleaseProgress::Done
             && source.items.values().all(|item| item.drift.is_none() && item.reverted.is_none()),
         health: health.unwrap_or("unknown").to_owned(),
         commit: source.applied.last().map(|last| (&*last.commit).into()),
@@ -84,6 +106,8 @@ pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Sou
         last_sync: source.last_sync(),
         requested: source.request.is_some(),
         declined: source.declined.clone(),
+        working: matches!(work, ReleaseProgress::Running(_)),
+        work_error: if let ReleaseProgress::Failed(why) = work { Some(why) } else { None },
     }
 }
 
@@ -102,6 +126,8 @@ fn settings(spec: &SourceSpec) -> PutSource {
         soak: spec.after.as_ref().map(|_| spec.soak.to_string()),
         notify: spec.notify.as_ref().map(ToString::to_string),
         local: spec.local,
+        grace: spec.grace.map(|grace| grace.to_string()),
+        separate: spec.separate,
         previews: spec.previews.as_ref().map(Into::into),
     }
 }
@@ -146,9 +172,10 @@ pub fn status(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> 
         row: row(state, now, id, source),
         settings: settings(&source.spec),
         put_by: source.spec.put_by.clone(),
+        put_by_warning: None,
         roles: roles.iter().map(|role| role.binding.role.to_string()).collect(),
         hook: source.hook.is_some(),
-        suspended: suspension.is_some(),
+        suspended: source.is_suspended(now),
         suspended_until: suspension.and_then(|one| one.until).map(Time),
         healthy_since: source.applied.last().and_then(|last| last.healthy_since).map(Time),
         notify_error: source.report_error.clone(),

@@ -36,6 +36,15 @@ fn a_source_has_its_roles_up_to_its_maker_and_is_audited() {
     shop.git.commit("Another", &[("files.yaml", text.replace("shop", "other").as_str())]);
     contains(&shop.push("failed")["message"], "no more than ann");
     contains(&shop.job("files")["spec"], "/srv/shop");
+
+    orch(&shop.cluster, "token revoke ann").ok();
+    contains(&shop.push("suspended")["message"], "token ann, which has put it, was revoked");
+    for verb in ["resume", "sync"] {
+        let refused = shop.orch(&format!("source {verb} shop"));
+        assert_ne!(refused.says(&["was revoked"]).code, 0);
+    }
+    shop.put("shop", "");
+    shop.push("synced");
 }
 
 #[test]

@@ -101,3 +101,32 @@ fn a_sync_warns_of_a_missing_source_but_not_of_a_job_of_its_commit() {
     contains(warnings, "there is no source shop/shpo");
     assert!(!warnings.to_string().contains("there is no job"), "{warnings}");
 }
+
+#[test]
+fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
+    let shop = Fixture::new(Cluster::single("process"));
+    let directory = shop.cluster.path().display().to_string();
+    let commit = |number: u8, code: u8| {
+        let text = format!(
+            "job: migrate\nrestart: {{ attempts: 0 }}\nreschedule: {{ attempts: 0 }}\ncommand: [sh, -c, 'cd {directory}; \
+             echo begin {number} >>log; until [ -e go ]; do sleep 0.1; done; echo end {number} >>log; exit {code}']\n"
+        );
+        shop.git.commit("Migrate", &[("migrate.yaml", text.as_str())])
+    };
+    let log = || std::fs::read_to_string(format!("{directory}/log")).unwrap_or_default();
+    let first = commit(1, 0);
+    shop.put("shop", "");
+    shop.wait("shop", "deploying", &first);
+    shop.cluster.wait_healthy("shop/migrate", 1);
+    commit(2, 3);
+    shop.poll("shop");
+    shop.wait_for("shop", "the wait", |status| {
+        status["message"].to_string().contains("waits for migrate to end, until")
+    });
+    std::fs::write(format!("{directory}/go"), "").unwrap();
+    shop.orch("source sync shop").code(1).says(&["job migrate has failed", "orch restart migrate"]);
+    assert_eq!(log(), "begin 1\nend 1\nbegin 2\nend 2\n");
+    assert_eq!(shop.push("failed")["in_sync"], false);
+    commit(3, 0);
+    shop.orch("source sync shop").ok().says(&["synced"]);
+}

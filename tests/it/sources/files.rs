@@ -117,3 +117,33 @@ fn nothing_is_pruned_while_a_link_or_submodule_is_not_read() {
     contains(&shop.push("synced")["history"][0]["changes"], "job db");
     assert_eq!(shop.job("db")["state"], "stopped");
 }
+
+#[test]
+fn only_a_new_collision_of_applications_and_a_definition_that_is_no_longer_recognized_fail() {
+    let shop = Fixture::new(Cluster::start(1));
+    let application = |name: &str| {
+        format!(
+            "services: {{ {name}-db: {{ image: a, scale: 0, volumes: ['data:/d'] }} }}\nvolumes: {{ data: }}\n"
+        )
+    };
+    let (wiki, blog, web) = (application("wiki"), application("blog"), service("web", 0, "one"));
+    let files = [
+        ("wiki/compose.yaml", wiki.as_str()),
+        ("wiki/package.json", "{}"),
+        ("wiki/web.yaml", &web),
+    ];
+    let first = shop.git.commit("Wiki", &files);
+    shop.put("shop", "");
+    shop.wait("shop", "synced", &first);
+    shop.git.commit("Blog", &[("blog/compose.yaml", blog.as_str())]);
+    contains(&shop.push("failed")["message"], "share the volume data");
+    // As an earlier release has applied it.
+    shop.orch(&format!("run --detach {}", shop.cluster.job_file(&blog))).ok();
+    shop.orch("source sync shop")
+        .ok()
+        .says(&["share the volume data", "share the network default"]);
+    shop.orch(&format!("source put shop --git {} --separate", shop.git.url))
+        .says(&["other, empty volumes"]);
+    shop.git.commit("A typo", &[("wiki/web.yaml", web.replace("job:", "jbo:").as_str())]);
+    contains(&shop.push("failed")["message"], "wiki/web.yaml: may have defined job web");
+}

@@ -36,8 +36,15 @@ pub(super) fn changes(epoch: u64) -> Vec<Command> {
     all.map(|action| action.on(&source)).into()
 }
 
+pub(super) fn later_changes(epoch: u64) -> Vec<Command> {
+    let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
+    let all = [SyncStep::Wait(vec!["web".parse().unwrap()]), SyncStep::Revoke("gone".into())];
+    all.map(|step| SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&source)).into()
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
-    (1..20_u64, 0..9_usize).prop_map(|(epoch, which)| changes(epoch).remove(which))
+    (1..20_u64, 0..11_usize)
+        .prop_map(|(epoch, which)| [changes(epoch), later_changes(epoch)].concat().remove(which))
 }
 
 fn after(steps: &[usize]) -> State {

@@ -7,7 +7,7 @@
     ],
     busy: [
       '◔',
-      'starting updating stopping draining probation catching_up copying cut_over deleting syncing progressing',
+      'starting updating stopping draining probation catching_up copying cut_over deleting syncing deploying progressing',
     ],
     warn: [
       '▲',

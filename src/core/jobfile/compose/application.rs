@@ -24,6 +24,8 @@ pub(super) struct ComposeModel<'w> {
     tree: &'w Node,
     /// The project's name as Compose has it, in the names of volumes.
     pub(super) compose_project: String,
+    /// The project that it shares with other applications, if it keeps apart from them.
+    pub(super) shared_project: Option<ProjectName>,
     active: BTreeSet<&'w str>,
     /// Services whose completion others wait for.
     pub(super) completed: BTreeSet<String>,
@@ -75,8 +77,13 @@ impl<'w> ComposeModel<'w> {
         self.active.contains(service)
     }
 
-    pub(super) fn name_of(&self, service: &str) -> String {
-        normalize_name(service)
+    /// The name of a service, a network or a group in the project.
+    pub(super) fn name_of(&self, key: &str) -> String {
+        let name = normalize_name(key);
+        let own = normalize_name(&self.compose_project);
+        let has_prefix =
+            name.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
+        if self.shared_project.is_none() || has_prefix { name } else { format!("{own}-{name}") }
     }
 
     /// A path on the host, without `.` and `..`.
@@ -105,7 +112,11 @@ pub(super) fn application(
     let item = Item { node: tree, path: String::new() };
     let fields = item.fields(report, "a map that starts with services")?;
     check(&fields, keys::TOP, "", &mut notes, report);
-    let project = match normalize_name(&compose_project).parse::<ProjectName>() {
+    let shared_project = choice.project.clone().filter(|_| choice.separate);
+    let project = match shared_project
+        .clone()
+        .map_or_else(|| normalize_name(&compose_project).parse::<ProjectName>(), Ok)
+    {
         Ok(project) => project,
         Err(error) => {
             let message = format!("{compose_project:?} names no project: {error}; set --project");
@@ -133,6 +144,7 @@ pub(super) fn application(
     let mut model = ComposeModel {
         tree,
         compose_project,
+        shared_project,
         active: active.iter().map(|entry| entry.key.as_str()).collect(),
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
         spread: spread::is_set(&fields, &mut notes, report) || choice.spread,
@@ -148,7 +160,7 @@ pub(super) fn application(
     model.groups = network::groups(&model, &active, &mut notes);
     let mut names: BTreeMap<JobName, &str> = BTreeMap::new();
     for entry in all {
-        match normalize_name(&entry.key).parse::<JobName>() {
+        match model.name_of(&entry.key).parse::<JobName>() {
             Ok(name) => {
                 if let Some(other) = names.insert(name.clone(), &entry.key) {
                     let message = format!("is named {name} here, as is {other}; rename one");

@@ -65,6 +65,9 @@ pub struct ComposeOptions {
     pub build: bool,
     /// Whether networks span hosts, also without `x-orch: { spread: true }`.
     pub spread: bool,
+    /// With `project`: the application keeps its own name, and begins those of its jobs, volumes and
+    /// networks with it.
+    pub separate: bool,
     /// Variables that take precedence over the `.env` beside the first file.
     pub variables: BTreeMap<String, String>,
 }

@@ -98,7 +98,7 @@ pub(super) fn groups(
             notes.add("", format!("{} run on one node: they share {what}", names.join(", ")));
         }
         // Long paths differ at their ends.
-        let name = normalize_name(&first);
+        let name = model.name_of(&first);
         let name = name[name.len().saturating_sub(NAME_CHARS_MAX)..].trim_start_matches('-');
         of.extend(members.into_iter().map(|member| (member, name.to_owned())));
     }
@@ -223,8 +223,7 @@ pub(super) fn write(
             let aliases = aliases.into_iter().map(|alias| Node::text(at, alias)).collect();
             network.put("aliases", Node::new(at, Value::List(aliases)));
         }
-        let renamed = whole.network_names.get(&key).cloned();
-        networks.put(&renamed.unwrap_or_else(|| normalize_name(&key)), network.node());
+        networks.put(&whole.name_of(whole.network_names.get(&key).unwrap_or(&key)), network.node());
     }
     if let Some(node) = service.get("deploy").and_then(|deploy| deploy.get("endpoint_mode")) {
         // Release 0.3.0 accepted any value.

@@ -68,6 +68,14 @@ impl MapBuilder {
         self.at
     }
 
+    pub(super) fn get(&self, key: &str) -> Option<&Node> {
+        self.entries.iter().find(|entry| entry.key == key).map(|entry| &entry.value)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(super) fn has(&self, key: &str) -> bool {
         self.entries.iter().any(|entry| entry.key == key)
     }
@@ -113,8 +121,9 @@ pub(super) fn job(
     depends_on(&service, &mut job, report);
     deploy::write(&service, &mut job, notes, report);
     network::write(&service, &mut job, notes, report);
-    storage::volumes(&service, &mut job, notes, report);
-    storage::files(&service, &mut job, notes, report);
+    let mut config = MapBuilder::at(job.position());
+    storage::volumes(&service, &mut job, &mut config, notes, report);
+    storage::files(&service, &mut job, config, notes, report);
     Some(job.node())
 }
 

@@ -7,7 +7,7 @@ use super::SecretValue;
 use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::load::{normalize_path, texts};
-use super::network::{external, given_name};
+use super::network::{external, given_name, is_external};
 use super::service::{ComposeService, MapBuilder};
 use crate::keys as job_keys;
 use crate::limits::SECRET_BYTES_MAX;
@@ -18,9 +18,11 @@ use crate::tree::{Node, Position, Value};
 /// The mount propagation modes.
 const PROPAGATION: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
+/// Read-only mounts from a commit go into `config`.
 pub(super) fn volumes(
     service: &ComposeService<'_>,
     job: &mut MapBuilder,
+    config: &mut MapBuilder,
     notes: &mut ServiceNotes,
     report: &mut Diagnostics,
 ) {
@@ -110,6 +112,23 @@ pub(super) fn volumes(
         };
         match source {
             None => {}
+            Some(path)
+                if path.starts_with('.') && is_repository(report) && is_read_only(&volume) =>
+            {
+                let target =
+                    volume.get("target").and_then(Node::as_str).unwrap_or_default().to_owned();
+                match committed(&model.absolute(&path), &target, &item, config, report) {
+                    Ok(is_directory) if is_directory => {
+                        // Hides what the image has there.
+                        volume.remove("type");
+                        volume.text("type", item.at(), "tmpfs");
+                        written.push(volume.node());
+                    }
+                    Ok(_) => {}
+                    Err(why) => item.invalid(report, format!("{path} can't be mounted: {why}")),
+                }
+                continue;
+            }
             Some(path) if path.starts_with(['/', '.', '~']) => {
                 volume.text("source", item.at(), host_path(model, &path, &item, report));
                 // As the engine does for Compose. A relative path without the directory of the file is
@@ -139,6 +158,43 @@ fn is_repository(report: &Diagnostics) -> bool {
     report.loader.as_ref().is_some_and(|loader| loader.is_repository())
 }
 
+fn is_read_only(volume: &MapBuilder) -> bool {
+    volume.get("read_only").and_then(Node::compose_boolean) == Some(true)
+}
+
+/// Adds the files of a commit at or below `path` to `config`. Returns whether it is a directory.
+fn committed(
+    path: &str,
+    target: &str,
+    item: &Item<'_>,
+    config: &mut MapBuilder,
+    report: &mut Diagnostics,
+) -> Result<bool, String> {
+    let files =
+        report.loader.as_ref().map_or(Ok(Vec::new()), |loader| loader.committed_files(path))?;
+    let max = crate::limits::TASK_OPTION_ITEMS_MAX;
+    if config.len() + files.len() > max {
+        return Err(format!(
+            "a service gets at most {max} files from its commit; put them into the image"
+        ));
+    }
+    for (name, is_executable) in &files {
+        let below = |top: &str| normalize_path(&format!("{top}/{name}"));
+        let bytes = report.loader.as_ref().map_or(Ok(None), |loader| loader.bytes(&below(path)))?;
+        let bytes = bytes.ok_or_else(|| format!("{name} is a link to nothing"))?;
+        if report.spend(item.at(), &item.path, bytes.len()).is_none() {
+            break;
+        }
+        let mut file = MapBuilder::at(item.at());
+        write(&mut file, "content", item.at(), bytes);
+        if *is_executable {
+            file.text("mode", item.at(), "0555");
+        }
+        config.put(&below(target), file.node());
+    }
+    Ok(files.iter().all(|(name, _)| !name.is_empty()))
+}
+
 /// The absolute path of a mount.
 fn host_path(
     model: &ComposeModel<'_>,
@@ -148,8 +204,8 @@ fn host_path(
 ) -> String {
     if !path.starts_with('/') && is_repository(report) {
         let message = format!(
-            "{path} is relative, but nodes have no checkout of the repository; use configs, a \
-             named volume or an absolute path"
+            "{path} is relative, but nodes have no checkout to write to; add :ro to get it from the \
+             commit, or use a named volume or an absolute path"
         );
         item.invalid(report, message);
     }
@@ -171,7 +227,9 @@ fn named(
             format!("volume {name} is not defined; add it under volumes, next to services");
         return item.invalid(report, message);
     };
-    let own = || format!("{}_{name}", model.compose_project);
+    // Other projects may have an application of the same name.
+    let project = model.shared_project.as_ref().map(|name| format!("{name}.")).unwrap_or_default();
+    let own = || format!("{project}{}_{name}", model.compose_project);
     let declares = Item { node: declared, path: format!("volumes.{name}") };
     if matches!(declared.value, Value::Null) {
         return volume.text("source", item.at(), own());
@@ -218,11 +276,11 @@ fn named(
 pub(super) fn files(
     service: &ComposeService<'_>,
     job: &mut MapBuilder,
+    mut config: MapBuilder,
     notes: &mut ServiceNotes,
     report: &mut Diagnostics,
 ) {
     let ComposeService { model, fields, .. } = service;
-    let mut config = MapBuilder::at(job.position());
     let mut secrets = Vec::new();
     let max = crate::limits::TASK_OPTION_ITEMS_MAX;
     for (section, directory) in [("secrets", "/run/secrets/"), ("configs", "/")] {
@@ -260,7 +318,16 @@ pub(super) fn files(
             let declared = Item { node: declared, path: format!("{section}.{source}") };
             let path =
                 if target.starts_with('/') { target } else { format!("{directory}{target}") };
-            if section == "configs" {
+            let is_committed =
+                section == "secrets" && is_repository(report) && !is_external(declared.node);
+            if is_committed {
+                let note = format!(
+                    "secret {source} is in the repository, and the job's readers see it; set \
+                     external: true, and use orch secret put"
+                );
+                notes.add("", note);
+            }
+            if section == "configs" || is_committed {
                 let Some(bytes) = contents(model, &declared, report) else { continue };
                 write(&mut file, "content", item.at(), bytes);
                 config.put(&path, file.node());
@@ -307,11 +374,6 @@ fn secret(
     let given = external(key, declared, report);
     let name = given.as_deref().unwrap_or(key).parse::<SecretName>();
     let name = name.inspect_err(|error| declared.invalid(report, error.to_string())).ok()?;
-    if given.is_none() && is_repository(report) {
-        let message = "a source stores no secrets; set external: true, and use orch secret put";
-        declared.invalid(report, message);
-        return None;
-    }
     if given.is_none() && !model.secrets.borrow().contains_key(&name) {
         let bytes = contents(model, declared, report)?;
         if bytes.len() > SECRET_BYTES_MAX {

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::model::dependency::topological_ranks;
+use crate::model::job::JobKind;
 use crate::model::privileges::host_privileges;
 use crate::model::source::{ItemKey, SourceId};
-use crate::model::workflow::StepAction;
+use crate::model::workflow::{JobStep, StepAction};
 use crate::state::State;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 
@@ -36,8 +37,20 @@ pub fn changes(
         },
         _ => true,
     };
-    let mut writes: Vec<_> = wanted.iter().filter(is_due).cloned().collect();
-    writes.iter_mut().for_each(|write| keep_deployed(state, source, wanted, write));
+    // Also what a step has set that did not succeed, and so was not recorded.
+    let is_restored = |write: &&ItemWrite| match &write.action {
+        WriteAction::Put(ItemContent::Job(spec)) if source.returns_to(commit) => {
+            let has_values =
+                source.items.get(&write.key).is_some_and(|item| item.deployed.is_some());
+            matches!(spec.kind, JobKind::Service { .. } | JobKind::System)
+                && (has_values
+                    || job_steps(wanted).any(|step| step.job == spec.name && !step.set.is_empty()))
+        }
+        _ => false,
+    };
+    let mut writes: Vec<_> =
+        wanted.iter().filter(|one| is_due(one) || is_restored(one)).cloned().collect();
+    writes.iter_mut().for_each(|write| keep_deployed(state, (source, commit), wanted, write));
     let ranks = topological_ranks(wanted.iter().filter_map(|write| match &write.action {
         WriteAction::Put(ItemContent::Job(spec)) => Some(&**spec),
         _ => None,
@@ -73,8 +86,13 @@ pub fn changes(
 }
 
 /// Leaves a job the values that were deployed, as long as a workflow of the commit sets their keys.
-fn keep_deployed(state: &State, source: &Source, wanted: &[ItemWrite], write: &mut ItemWrite) {
-    let deployed = source.items.get(&write.key).and_then(|item| item.deployed.as_ref());
+fn keep_deployed(
+    state: &State,
+    (source, commit): (&Source, &str),
+    wanted: &[ItemWrite],
+    write: &mut ItemWrite,
+) {
+    let deployed = source.items.get(&write.key).and_then(|item| source.deployed_for(item, commit));
     let (Some(deployed), WriteAction::Put(ItemContent::Job(spec))) = (deployed, &mut write.action)
     else {
         return;
@@ -85,15 +103,21 @@ fn keep_deployed(state: &State, source: &Source, wanted: &[ItemWrite], write: &m
     {
         return;
     }
+    for step in job_steps(wanted) {
+        if step.job == spec.name {
+            deployed.restore(Arc::make_mut(spec), step);
+        }
+    }
+}
+
+/// The steps of a commit's workflows that start a job.
+fn job_steps(wanted: &[ItemWrite]) -> impl Iterator<Item = &JobStep> {
     let workflows = wanted.iter().filter_map(|other| match &other.action {
         WriteAction::Put(ItemContent::Job(other)) => other.workflow.as_ref(),
         _ => None,
     });
-    for step in workflows.flat_map(|workflow| &workflow.steps) {
-        if let StepAction::Job(step) = &step.action
-            && step.job == spec.name
-        {
-            deployed.restore(Arc::make_mut(spec), step);
-        }
-    }
+    workflows.flat_map(|workflow| &workflow.steps).filter_map(|step| match &step.action {
+        StepAction::Job(step) => Some(step),
+        _ => None,
+    })
 }

@@ -1,5 +1,6 @@
 //! The health of a source's jobs. Replicas that only start, as after scaling, don't affect it.
 
+use super::work::{ReleaseProgress, progress};
 use crate::model::allocation::Health;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
@@ -51,14 +52,19 @@ pub fn job_health(state: &State, id: &JobId, now: Timestamp) -> Option<SourceHea
     })
 }
 
-/// That of its worst job.
+/// That of its worst job or run.
 pub fn health(state: &State, id: &SourceId, source: &Source, now: Timestamp) -> SourceHealth {
     let each = source.items.iter().filter_map(|(key, item)| match key {
         _ if item.reverted.is_some() => Some(SourceHealth::Degraded),
         ItemKey::Job(name) if !item.orphaned => job_health(state, &id.job(name), now),
         _ => None,
     });
-    each.max().unwrap_or(SourceHealth::Healthy)
+    let of_work = match progress(state, id, source) {
+        ReleaseProgress::Done => SourceHealth::Healthy,
+        ReleaseProgress::Waiting(_) | ReleaseProgress::Running(_) => SourceHealth::Progressing,
+        ReleaseProgress::Failed(_) => SourceHealth::Degraded,
+    };
+    each.fold(of_work, Ord::max)
 }
 
 /// The step that records another health of the applied commit. With drift, something else runs.

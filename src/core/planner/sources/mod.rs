@@ -1,5 +1,5 @@
 //! Decisions of sources: which commit to apply (`next`), what that writes and prunes (`changes`),
-//! and whether it is healthy (`health`).
+//! which work it waits for (`work`), and whether it is healthy (`health`).
 
 mod changes;
 mod health;
@@ -7,8 +7,12 @@ mod next;
 mod previews;
 #[cfg(test)]
 mod tests;
+mod work;
 
 pub use self::changes::{SyncChanges, changes};
 pub use self::health::{SourceHealth, health, health_step, job_health};
 pub use self::next::{NextSync, is_repeated_failure, next_sync, observation, soaked_commit};
 pub use self::previews::{branches_step, next_preview_step, preview_head, ref_names};
+pub use self::work::{
+    ReleaseProgress, WorkDecision, ended_wait, is_waiting, progress, wait_for_work,
+};

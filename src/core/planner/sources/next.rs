@@ -1,5 +1,6 @@
 //! Which commit a source applies next, and which results are worth a log entry.
 
+use super::work::is_waiting;
 use crate::model::source::{
     AppliedCommit, SourceId, SyncCause, SyncRecord, SyncState, short_commit,
 };
@@ -25,10 +26,15 @@ pub fn next_sync(
     let Some(source) = state.sources().get(id).filter(|source| !source.awaits_poll) else {
         return NextSync::Idle;
     };
+    if is_waiting(state, id, source, now) {
+        return NextSync::Idle;
+    }
     let (inactive, is_held) = (state.inactive_block(&id.project), source.hold.is_some());
     let error = source.error.as_ref().filter(|_| !is_held);
     if let Some(request) = &source.request {
-        let obstacle = inactive.map(|block| block.to_string()).or_else(|| error.cloned());
+        let obstacle = inactive
+            .map(|block| block.to_string())
+            .or_else(|| source.revoked.as_ref().or(error).cloned());
         return match (obstacle, source.target(), request.commit.as_deref()) {
             (Some(why), ..) => NextSync::Decline(why),
             (_, None, _) => NextSync::Decline(format!("source {id} has no commit to apply yet")),

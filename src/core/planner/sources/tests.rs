@@ -1,5 +1,7 @@
 //! Sources on a state, with the leader's steps and without Git.
 
+mod releases;
+
 use std::sync::Arc;
 
 use orch_jobfile::{Format, read};
@@ -84,10 +86,18 @@ impl Fixture {
             specs.map(|spec| ItemWrite::put(ItemContent::Job(spec.into()))).collect();
         let planned = changes(&self.state, &self.id, &self.source(), &commit, &wanted);
         let names: Vec<_> = planned.writes.iter().map(|write| write.key.name()).collect();
+        let decision =
+            wait_for_work(&self.state, &self.id, &self.source(), &planned.writes, self.now);
+        if let WorkDecision::Wait(step) = decision {
+            step.into_iter().for_each(|step| drop(self.step(step).unwrap()));
+            return "waits".into();
+        }
         let record = self.record(commit);
-        self.step(SyncStep::Record(record.clone().into())).unwrap();
-        if let Err(rejected) = self.step(SyncStep::Write(record.number, planned.writes)) {
-            return rejected.message;
+        if !planned.writes.is_empty() {
+            self.step(SyncStep::Record(record.clone().into())).unwrap();
+            if let Err(rejected) = self.step(SyncStep::Write(record.number, planned.writes)) {
+                return rejected.message;
+            }
         }
         let state = if planned.blocked { SyncState::Blocked } else { SyncState::Applied };
         self.step(SyncStep::Record(SyncRecord { state, ..record }.into())).unwrap();

@@ -7,12 +7,14 @@ use super::{Run, TriggerKey};
 use crate::limits::PROJECT_SOURCES_MAX;
 use crate::model::expression::Value;
 use crate::model::job::JobSpec;
+use crate::model::name::JobId;
+use crate::model::run::RunId;
 use crate::model::source::{ItemKey, SourceCommit, SourceId};
 use crate::model::workflow::COMMIT_FIELDS;
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::sources::Source;
-use crate::state::{Rejected, RejectedCode, cost};
+use crate::state::{Rejected, RejectedCode, State, cost};
 
 fn fields(id: &SourceId, source: &Source, commit: &SourceCommit) -> BTreeMap<String, Value> {
     let values: [&str; 5] =
@@ -34,8 +36,21 @@ impl Run {
     }
 }
 
+impl State {
+    /// The runs of a workflow for a commit that have not ended.
+    pub fn active_runs_for<'s>(
+        &'s self,
+        job: &'s JobId,
+        commit: &'s str,
+    ) -> impl Iterator<Item = &'s Run> {
+        let numbers = self.runs.active_of(job).into_iter();
+        let runs = numbers.filter_map(|number| self.runs.get(&RunId { job: job.clone(), number }));
+        runs.map(|run| &**run).filter(move |run| run.commit().is_some_and(|(_, own)| own == commit))
+    }
+}
+
 impl ApplyContext<'_> {
-    /// Queues the runs for a commit that a source has applied for the first time.
+    /// Queues the runs for a commit that a source has applied.
     pub(crate) fn queue_push(&mut self, id: &SourceId, source: &Source, commit: &SourceCommit) {
         let mut details = fields(id, source, commit);
         details.insert("kind".to_owned(), "push".into());

@@ -57,7 +57,7 @@ pub(crate) enum RunAction {
 }
 
 impl RunAction {
-    fn of(verb: RunVerb, by: &str) -> Self {
+    pub(crate) fn of(verb: RunVerb, by: &str) -> Self {
         let cancel = |mode| Self::Cancel {
             by: by.to_owned(),
             why: Reason::Cancelled { by: by.into() },

@@ -531,7 +531,7 @@ impl RunTable {
     }
 
     /// The triggers that wait for a source.
-    pub(super) fn listeners(&self, source: &TriggerKey) -> Vec<(JobId, u16)> {
+    pub(crate) fn listeners(&self, source: &TriggerKey) -> Vec<(JobId, u16)> {
         self.listeners.get(source).into_iter().flatten().cloned().collect()
     }
 }

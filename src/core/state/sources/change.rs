@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ItemContent, ItemWrite, Source, SourceAction, SourceChange, SyncStep, WriteAction};
+use super::{ItemContent, Source, SourceAction, SourceChange, SyncStep, WriteAction};
 use crate::format::{FOURTH, THIRD};
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
@@ -22,9 +22,16 @@ impl Change for SourceChange {
     }
 
     fn format(&self) -> u32 {
-        let SourceAction::Step(_, SyncStep::Write(_, writes)) = &self.action else { return THIRD };
-        let is_newer = |write: &ItemWrite| matches!(&write.action, WriteAction::Put(ItemContent::Job(spec)) if spec.needs_format_4());
-        if writes.iter().any(is_newer) { FOURTH } else { THIRD }
+        let is_newer = match &self.action {
+            SourceAction::Put(spec) => spec.needs_format_4(),
+            SourceAction::Step(_, SyncStep::Wait(_) | SyncStep::Revoke(_)) => true,
+            SourceAction::Step(_, SyncStep::Record(record)) => record.files.is_some(),
+            SourceAction::Step(_, SyncStep::Write(_, writes)) => writes.iter().any(|write| {
+                matches!(&write.action, WriteAction::Put(ItemContent::Job(spec)) if spec.needs_format_4())
+            }),
+            _ => false,
+        };
+        if is_newer { FOURTH } else { THIRD }
     }
 
     fn base_work(&self, _: &State) -> u64 {
@@ -71,6 +78,9 @@ impl ApplyContext<'_> {
                 self.emit_source(id, SourceEvent::Suspended, &format!("by {by}"));
             }
             SourceAction::Resume => {
+                if let Some(why) = &source.revoked {
+                    return Err(conflict(why.clone()));
+                }
                 if source.suspension.take().is_some() {
                     self.emit_source(id, SourceEvent::Resumed, "");
                 }
@@ -93,7 +103,13 @@ impl ApplyContext<'_> {
                 self.request_sync(id, &mut source, request, "sync");
             }
             SourceAction::Rollback { by, to } => {
-                let commit = rollback_target(id, &source, to.as_deref())?;
+                let needs_healthy = self.state.format() >= FOURTH;
+                let commit = rollback_target(id, &source, to.as_deref(), needs_healthy)?;
+                let release = source.current_release();
+                if release.iter().all(|one| one.commit.id != commit) {
+                    let first = source.applied.len() - release.len();
+                    source.applied[first..].iter_mut().for_each(|one| one.rolled_back = true);
+                }
                 let left = source.current.as_ref().filter(|current| current.id != commit);
                 for one in &mut source.applied {
                     one.rolled_back |= left.is_some_and(|left| left.id == one.commit.id);
@@ -147,15 +163,23 @@ impl ApplyContext<'_> {
         }
         if table.get(id).is_none() {
             self.admit_source(id)?;
-        } else if source.spec == *spec {
+        } else if source.spec == *spec && source.revoked.is_none() {
             return Ok(());
+        } else if source.spec.separate != spec.separate && !source.items.is_empty() {
+            let verb = if spec.separate { "add" } else { "drop" };
+            return Err(conflict(format!(
+                "separate: to {verb} it would start the services of source {id} with other, empty \
+                 volumes; keep the setting, or move their data, and first run: {}",
+                id.command("rm")
+            )));
         }
+        source.revoked = None;
         let old = std::mem::replace(&mut source.spec, spec.clone());
         if (&old.url, &old.reference, &old.after) != (&spec.url, &spec.reference, &spec.after) {
             (source.head, source.hold) = (None, None);
         }
         if (&old.path, old.prune, &old.signed_by) != (&spec.path, spec.prune, &spec.signed_by) {
-            source.leave_commit(self.stamp.at);
+            self.leave_commit(source);
         }
         if source.request.take().is_some() {
             source.declined = Some(format!("source {id} was changed by {}", spec.put_by));
@@ -221,7 +245,12 @@ pub(super) fn push_bounded<T>(list: &mut Vec<T>, item: T) {
     list.push(item);
 }
 
-fn rollback_target(id: &SourceId, source: &Source, to: Option<&str>) -> Result<String, Rejected> {
+fn rollback_target(
+    id: &SourceId,
+    source: &Source,
+    to: Option<&str>,
+    needs_healthy: bool,
+) -> Result<String, Rejected> {
     let (newest_first, status) = (source.applied.iter().rev(), id.command("status"));
     if let Some(to) = to {
         let named: Vec<_> = newest_first.filter(|one| one.commit.id.starts_with(to)).collect();
@@ -234,7 +263,13 @@ fn rollback_target(id: &SourceId, source: &Source, to: Option<&str>) -> Result<S
         };
     }
     let current = source.current.as_ref().map(|commit| &commit.id);
-    let earlier = newest_first.filter(|one| !one.rolled_back && Some(&one.commit.id) != current);
-    let found = earlier.min_by_key(|one| !one.was_healthy).map(|one| one.commit.id.clone());
-    found.ok_or_else(|| conflict(format!("source {id} has no earlier commit; see: {status}")))
+    let earlier = newest_first.skip(source.current_release().len());
+    let earlier = earlier.filter(|one| !one.rolled_back && Some(&one.commit.id) != current);
+    match earlier.min_by_key(|one| !one.was_healthy) {
+        Some(found) if found.was_healthy || !needs_healthy => Ok(found.commit.id.clone()),
+        Some(_) => Err(conflict(format!(
+            "no earlier commit of source {id} was healthy; name one with --to, from: {status}"
+        ))),
+        None => Err(conflict(format!("source {id} has no earlier commit; see: {status}"))),
+    }
 }

@@ -78,6 +78,11 @@ impl ApplyContext<'_> {
         }
         let by = request.by.as_deref().unwrap_or("an unknown caller");
         for index in 0..self.events_so_far() {
+            if let Some(Event::JobChanged { job, change, .. }) = self.event_at(index)
+                && matches!(change, JobChange::Completed | JobChange::Failed)
+            {
+                self.note_batch_end(&job.clone());
+            }
             let Some((project, key, change)) = self.event_at(index).and_then(changed_item) else {
                 continue;
             };

@@ -7,6 +7,7 @@
 mod change;
 mod drift;
 mod previews;
+mod releases;
 mod runs;
 mod sync;
 mod table;
@@ -21,6 +22,7 @@ pub use self::table::{Source, SourceTable};
 pub use self::write::{ItemContent, ItemWrite, WriteAction, variable_item};
 use super::Command;
 use crate::model::certificate::RawBytes;
+use crate::model::name::JobName;
 use crate::model::source::{SourceId, SourceSpec, SyncRecord, SyncRequest};
 use crate::model::time::Millis;
 
@@ -82,6 +84,11 @@ pub enum SyncStep {
     /// Whether the applied commit with this ID is healthy.
     Health(String, bool),
     Preview(PreviewStep),
+    /// The next sync waits for these jobs, or no longer for any. After the time for that, it cancels
+    /// their runs.
+    Wait(Vec<JobName>),
+    /// Suspends it until it is put again, for this reason.
+    Revoke(String),
 }
 
 impl SourceAction {

@@ -1,20 +1,81 @@
-//! What a source learns from runs: their results, and what they have deployed.
+//! What a source learns from runs and batch jobs: their results, and what they have deployed.
 
 use std::sync::Arc;
 
+use crate::format::FOURTH;
 use crate::limits::PROJECT_SOURCES_MAX;
 use crate::model::job::JobKind;
+use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
-use crate::model::source::{ItemKey, SourceCommit, SourceEvent};
+use crate::model::source::{ItemKey, PipelineResult, SourceCommit, SourceEvent};
 use crate::model::work;
-use crate::model::workflow::StepAction;
-use crate::runs::Run;
-use crate::{ApplyContext, cost};
+use crate::model::workflow::{JobEvent, StepAction};
+use crate::runs::{Run, TriggerKey};
+use crate::{ApplyContext, JobOutcome, cost};
 
 impl ApplyContext<'_> {
-    /// Reports the end of a run for a commit, if a push or a caller has started it.
-    pub(crate) fn report_run(&mut self, run: &Run) -> Option<()> {
+    /// Tells the source of a run's commit of its end.
+    pub(crate) fn report_run(&mut self, run: &Run) {
+        self.queue_run_report(run);
+        self.note_pipeline_end(run);
+    }
+
+    /// Records the result in the release of its commit. One success of each workflow is enough.
+    fn note_pipeline_end(&mut self, run: &Run) -> Option<()> {
+        let (id, commit) = run.commit()?;
+        let mut source = (**self.state.sources.get(&id)?).clone();
+        let is_current = source.synced() == Some(commit.as_str());
+        let applied = source.applied.iter_mut().find(|one| one.commit.id == commit)?;
+        let result = applied.pipeline.get_mut(&run.id.job.name);
+        let result = result.filter(|result| **result != PipelineResult::Succeeded)?;
+        self.work.add(4 * cost::ROW);
+        if run.status == RunStatus::Succeeded {
+            *result = PipelineResult::Succeeded;
+            let completed = TriggerKey::Job(run.id.job.clone(), JobEvent::Completed);
+            for (name, pending) in self.pending_runs(&id, &completed) {
+                applied.pipeline.entry(name).or_insert(pending);
+            }
+        } else {
+            *result = PipelineResult::Failed(run.id.number);
+            let (commit, detail) =
+                (applied.commit.clone(), format!("run {} {}", run.id, run.status.as_str()));
+            if is_current {
+                self.report_result(&id, &mut source, SourceEvent::Failed, commit, &detail);
+            }
+        }
+        self.state.sources.all.insert(id, Arc::new(source));
+        Some(())
+    }
+
+    /// Remembers the failure of a batch job, also beyond the job's expiry.
+    pub(super) fn note_batch_end(&mut self, job: &JobId) -> Option<()> {
+        let known = self.state.job(job).filter(|_| self.state.format() >= FOURTH)?;
+        self.work.add_each(PROJECT_SOURCES_MAX, cost::LOOKUP);
+        let key = ItemKey::Job(job.name.clone());
+        let (id, item) = self.state.sources.owner(&job.project, &key)?;
+        let has_failed = known.outcome? == JobOutcome::Failed;
+        let is_as_written = !item.orphaned && known.current().version == item.version;
+        if item.has_failed == has_failed || (has_failed && !is_as_written) {
+            return None;
+        }
+        let (id, mut source) = (id.clone(), (**self.state.sources.get(id)?).clone());
+        source.items.get_mut(&key)?.has_failed = has_failed;
+        if let Some(commit) = source.current.clone().filter(|_| has_failed) {
+            self.report_result(
+                &id,
+                &mut source,
+                SourceEvent::Failed,
+                commit,
+                &format!("{key} has failed"),
+            );
+        }
+        self.state.sources.all.insert(id, Arc::new(source));
+        Some(())
+    }
+
+    /// For the webhook, if a push or a caller has started it.
+    fn queue_run_report(&mut self, run: &Run) -> Option<()> {
         let text = |name: &str| run.trigger.get(name).map(ToString::to_string).unwrap_or_default();
         let (id, commit) =
             run.commit().filter(|_| matches!(text("kind").as_str(), "push" | "hand"))?;
@@ -53,6 +114,12 @@ impl ApplyContext<'_> {
         }
         self.work.add(work::of(spec) + PROJECT_SOURCES_MAX as u64 * cost::LOOKUP);
         item.deployed = item.deployed.unwrap_or_default().updated(spec, Some(step)).map(Arc::new);
+        // The source may have gone on to the next commit meanwhile.
+        if let Some(((_, commit), values)) = run.commit().zip(item.deployed.clone())
+            && self.state.sources.get(&id)?.returns_to(&commit)
+        {
+            item.releases.insert(commit, values);
+        }
         self.state.sources.edit(&id, |source| drop(source.items.insert(key, item)));
         Some(())
     }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use super::change::{conflict, push_bounded};
 use super::{Source, SyncFence, SyncStep};
-use crate::model::source::{
-    AppliedCommit, SourceEvent, SourceId, SyncRecord, SyncState, short_commit,
-};
+use crate::format::FOURTH;
+use crate::model::source::{SourceEvent, SourceId, SyncRecord, SyncState, SyncWait, short_commit};
+use crate::runs::RunVerb;
 use crate::{ApplyContext, Rejected, Reply};
+
+const ALL_HEALTHY: &str = "all jobs are healthy";
 
 impl ApplyContext<'_> {
     pub(super) fn sync_step(
@@ -21,6 +23,7 @@ impl ApplyContext<'_> {
         let running = source.running().map(|one| one.number).filter(|_| fence.term == source.term);
         let is_valid = match step {
             SyncStep::Observe { .. } | SyncStep::Decline(_) | SyncStep::Preview(_) => true,
+            SyncStep::Wait(_) | SyncStep::Revoke(_) => true,
             SyncStep::Record(record) if record.number == source.last_sync() + 1 => {
                 (source.request.is_some() || source.is_automatic(now))
                     && !self.has_pending_push(id)
@@ -45,13 +48,45 @@ impl ApplyContext<'_> {
                 source.supersede();
                 source.abandon_rollback();
             }
-            SyncStep::Record(record) => self.record_sync(id, &mut source, record),
+            SyncStep::Record(record) => {
+                let (commit, is_new) = (&record.commit.id, record.number > source.last_sync());
+                let is_earlier =
+                    source.applied.iter().rev().skip(1).any(|one| one.commit.id == *commit);
+                self.record_sync(id, &mut source, record);
+                self.state.sources.all.insert(id.clone(), Arc::new(source));
+                if is_new && is_earlier && record.state != SyncState::Failed {
+                    self.cancel_other_pipelines(id, commit);
+                }
+                return Ok(Reply::Done);
+            }
+            SyncStep::Wait(jobs) => {
+                let until =
+                    source.waiting.take().map_or(now + source.spec.grace(), |one| one.until);
+                let waiting = SyncWait { epoch: source.epoch, jobs: jobs.clone(), until };
+                source.waiting = (!jobs.is_empty()).then_some(waiting);
+                self.state.sources.all.insert(id.clone(), Arc::new(source));
+                for name in jobs.iter().filter(|_| until <= now) {
+                    self.control_job(&id.job(name), RunVerb::Cancel, &format!("source:{id}"));
+                }
+                return Ok(Reply::Done);
+            }
+            SyncStep::Revoke(why) => {
+                source.revoked = Some(why.clone());
+                source.next_epoch(self.stamp.index);
+                self.emit_source(id, SourceEvent::Suspended, why);
+            }
             SyncStep::Health(_, is_healthy) => {
                 if let Some(last) = source.applied.last_mut() {
                     last.healthy_since = last.healthy_since.or(Some(now)).filter(|_| *is_healthy);
                     if *is_healthy && !std::mem::replace(&mut last.was_healthy, true) {
-                        let (commit, detail) = (last.commit.clone(), "all jobs are healthy");
-                        self.report_result(id, &mut source, SourceEvent::Healthy, commit, detail);
+                        let commit = last.commit.clone();
+                        self.report_result(
+                            id,
+                            &mut source,
+                            SourceEvent::Healthy,
+                            commit,
+                            ALL_HEALTHY,
+                        );
                     }
                 }
             }
@@ -79,7 +114,11 @@ impl ApplyContext<'_> {
     }
 
     fn record_sync(&mut self, id: &SourceId, source: &mut Source, record: &SyncRecord) {
-        let record = Arc::new(SyncRecord { at: self.stamp.at, ..record.clone() });
+        let files = record.files.clone();
+        let record = Arc::new(SyncRecord { at: self.stamp.at, files: None, ..record.clone() });
+        // Such a sync has only this one record.
+        let writes_nothing = source.complete && record.number > source.last_sync();
+        let healthy_since = source.applied.last().and_then(|last| last.healthy_since);
         let (commit, has_failed) = (record.commit.clone(), record.state == SyncState::Failed);
         source.history.retain(|known| known.number != record.number);
         source.supersede();
@@ -90,9 +129,11 @@ impl ApplyContext<'_> {
                 source.abandon_rollback();
             }
         }
-        if !has_failed && source.synced() != Some(commit.id.as_str()) {
-            source.leave_commit(self.stamp.at);
-            source.current = Some(commit.clone());
+        if !has_failed {
+            (source.waiting, source.files) = (None, files);
+            if source.synced() != Some(commit.id.as_str()) {
+                self.enter_commit(source, &commit);
+            }
         }
         let (event, detail) = match record.state {
             SyncState::Running | SyncState::Superseded => return,
@@ -109,17 +150,23 @@ impl ApplyContext<'_> {
             },
         };
         source.request = None;
+        let mut stays_healthy = false;
         if !has_failed {
             source.blocked = record.state == SyncState::Blocked;
             if !std::mem::replace(&mut source.complete, true) {
-                if source.applied.iter().all(|known| known.commit.id != commit.id) {
-                    self.queue_push(id, source, &commit);
+                let mut applied = self.begin_release(id, source, &commit);
+                if writes_nothing && applied.pipeline.is_empty() && self.state.format() >= FOURTH {
+                    stays_healthy = healthy_since.is_some();
+                    applied.is_unchanged = true;
+                    (applied.healthy_since, applied.was_healthy) = (healthy_since, stays_healthy);
                 }
                 source.applied.retain(|known| known.commit.id != commit.id);
-                let applied = AppliedCommit { commit: commit.clone(), ..AppliedCommit::default() };
                 push_bounded(&mut source.applied, applied);
             }
         }
-        self.report_result(id, source, event, commit, &detail);
+        self.report_result(id, source, event, commit.clone(), &detail);
+        if stays_healthy {
+            self.report_result(id, source, SourceEvent::Healthy, commit, ALL_HEALTHY);
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The table of sources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -11,7 +11,7 @@ use crate::model::name::{ProjectName, SourceName};
 use crate::model::preview::PreviewBranch;
 use crate::model::source::{
     AppliedCommit, ItemKey, OwnedItem, SourceCommit, SourceId, SourceReport, SourceSpec,
-    SourceSuspension, SyncRecord, SyncRequest, SyncState,
+    SourceSuspension, SyncRecord, SyncRequest, SyncState, SyncWait,
 };
 use crate::model::time::Timestamp;
 use crate::projects::format_list;
@@ -60,6 +60,14 @@ pub struct Source {
     pub history: Vec<Arc<SyncRecord>>,
     pub reports: Vec<Arc<SourceReport>>,
     pub report_error: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<SyncWait>,
+    /// Why its maker no longer stands behind it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revoked: Option<String>,
+    /// `SyncRecord::files` of `current`; none if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Arc<BTreeSet<u64>>>,
     /// Rows of their own in a snapshot.
     #[serde(skip)]
     pub items: OrdMap<ItemKey, OwnedItem>,
@@ -77,7 +85,8 @@ impl Source {
     }
 
     pub fn is_suspended(&self, now: Timestamp) -> bool {
-        self.suspension.as_ref().is_some_and(|one| one.until.is_none_or(|until| now < until))
+        self.revoked.is_some()
+            || self.suspension.as_ref().is_some_and(|one| one.until.is_none_or(|until| now < until))
     }
 
     /// Whether it syncs without a request.
@@ -117,20 +126,13 @@ impl Source {
         self.supersede();
     }
 
-    /// Ends the time in which the last applied commit runs.
-    pub(super) fn leave_commit(&mut self, now: Timestamp) {
-        if let Some(last) = self.applied.last_mut().filter(|_| self.complete) {
-            last.healthy_for = last.healthy_since.take().map(|since| now.since(since));
-        }
-        self.complete = false;
-    }
-
     /// Drops what a snapshot can't know: requests, reports, health, and whether a secret was revoked.
     fn restore(&mut self, known: Option<&Arc<Self>>, suspends: bool) {
         self.next_epoch(known.map_or(0, |known| known.epoch + 1));
         (self.term, self.request, self.awaits_poll) = (0, None, true);
         self.hook = known.and_then(|known| known.hook.clone());
         self.reports.clear();
+        self.waiting = None;
         self.applied.iter_mut().for_each(|one| one.healthy_since = None);
         if suspends {
             self.suspension = Some(SourceSuspension { by: "a restore".to_owned(), until: None });
@@ -216,7 +218,9 @@ impl Table for SourceTable {
             let since = source.applied.iter_mut().map(|one| &mut one.healthy_since);
             let previews =
                 Arc::make_mut(&mut source.branches).values_mut().map(|one| &mut one.since);
-            until.chain(since).chain(previews).flatten().for_each(|time| *time = time.shifted(by));
+            let waiting = source.waiting.iter_mut().map(|one| &mut one.until);
+            let all = until.chain(since).chain(previews).flatten().chain(waiting);
+            all.for_each(|time| *time = time.shifted(by));
         });
     }
 

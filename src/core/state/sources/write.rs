@@ -202,8 +202,8 @@ impl ApplyContext<'_> {
         if let Some(command) = write.command(self.state, id) {
             self.execute(&command)?;
         }
-        let deployed =
-            self.state.sources.get(id).and_then(|one| one.items.get(key)?.deployed.clone());
+        let known = self.state.sources.get(id).and_then(|one| one.items.get(key).cloned());
+        let OwnedItem { deployed, releases, has_failed, .. } = known.unwrap_or_default();
         if let Some(owner) = owner {
             self.state.sources.edit(&owner, |source| drop(source.items.remove(key)));
         }
@@ -218,6 +218,8 @@ impl ApplyContext<'_> {
                 version: job.map_or(0, |job| job.current().version),
                 orphaned: write.action == WriteAction::Orphan,
                 deployed: deployed.and_then(|old| old.updated(job?.spec(), None)).map(Arc::new),
+                releases,
+                has_failed: has_failed && write.action == WriteAction::Claim,
                 ..OwnedItem::default()
             };
             self.state.sources.edit(id, |source| drop(source.items.insert(key.clone(), item)));

@@ -38,6 +38,7 @@ pub(super) struct ContainerState {
 pub(super) struct ContainerConfig {
     pub(super) env: Option<Vec<String>>,
     pub(super) labels: Option<BTreeMap<String, String>>,
+    pub(super) user: Option<String>,
     pub(super) working_dir: Option<String>,
 }
 

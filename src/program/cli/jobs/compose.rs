@@ -81,6 +81,7 @@ pub(crate) fn application(
     let name = given.first().map(|(_, file)| file.name.clone()).unwrap_or_default();
     let files: Vec<ComposeFile> = given.into_iter().map(|(_, file)| file).collect();
     let choice = ComposeOptions {
+        separate: false,
         project: flag.explicit().cloned(),
         profiles: flags.profiles.clone(),
         only: flags.only.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 
@@ -13,10 +13,10 @@ use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
 use crate::auth::secret::{api_secret, digest};
 use crate::control::{Caller, Context, Problem, project};
-use crate::http::credentials::bearer;
 use crate::http::extract::{IdempotencyKey, Params, PathParam, body_within};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
+use crate::http::webhook;
 use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
 use crate::model::expression::{LongNumbers, MeteredScope, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
@@ -86,28 +86,17 @@ pub(crate) async fn remove_hook(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Whether a request has the secret: either directly, or as a signature of the body, as GitHub
-/// sends it.
 fn is_authenticated(
     context: &Context,
     hook: &HookSecret,
     headers: &HeaderMap,
     body: &[u8],
 ) -> bool {
-    let named = headers.get(header::AUTHORIZATION).and_then(|value| bearer(value.as_bytes()));
-    let named = named.or_else(|| headers.get("x-gitlab-token").map(|value| value.as_bytes()));
-    if let Some(secret) = named {
-        // Digests are compared, so that the time says nothing about the secret.
-        return digest(secret) == hook.digest;
-    }
-    let signature = headers.get("x-hub-signature-256").and_then(|value| value.to_str().ok());
-    let signature = signature.and_then(|text| text.strip_prefix("sha256="));
-    match (signature, &context.security) {
-        (Some(signature), Some(security)) => {
-            security.signer.verify_hook_signature(&hook.sealed, body, signature)
-        }
-        _ => false,
-    }
+    let signer = context.security.as_ref().map(|security| &security.signer);
+    let signs = |bytes: &[u8], signature: &str| {
+        signer.is_some_and(|signer| signer.verify_hook_signature(&hook.sealed, bytes, signature))
+    };
+    webhook::is_authenticated(headers, body, |named| digest(named) == hook.digest, signs)
 }
 
 /// Starts a run of a workflow that has a webhook as its trigger. The secret comes as `Authorization: Bearer

@@ -115,4 +115,16 @@ impl FileLoader for CheckoutLoader {
     fn is_repository(&self) -> bool {
         true
     }
+
+    fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
+        let path = self.path_of(&format!("{path}/"));
+        let path = path.trim_end_matches('/');
+        let real = self.checkout.real_path(path).ok_or("it is not in the commit")?;
+        let listed = match self.checkout.read(path) {
+            Ok(None) => self.checkout.files_below(path).map_err(|error| error.to_string())?,
+            _ => vec![real.clone()],
+        };
+        let relative = |file: &String| file[real.len()..].trim_start_matches('/').to_owned();
+        Ok(listed.iter().map(|file| (relative(file), self.checkout.is_executable(file))).collect())
+    }
 }

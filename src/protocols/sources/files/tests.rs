@@ -4,15 +4,22 @@ use orch_git::memory::MemoryRepository;
 
 use super::{ReadResult, SourceFiles, read};
 use crate::jobfile::writer::with_secrets;
+use crate::model::job::VolumeSource;
+use crate::model::source::{SourceId, SourceSpec};
 
 const WEB: &str = "job: web\nimage: web:1\n";
 const SERVICE: &str = "services:\n  web:\n    image: web:1\n";
 const RULES: &str = "groups: [{ name: a, rules: [{ alert: Down, expr: up == 0 }] }]";
 
 fn read_prod(files: &[(&str, &str)]) -> ReadResult<SourceFiles> {
+    read_with(files, &SourceSpec { path: "./prod/".into(), ..SourceSpec::default() })
+}
+
+fn read_with(files: &[(&str, &str)], spec: &SourceSpec) -> ReadResult<SourceFiles> {
     let mut repository = MemoryRepository::default();
     let id = repository.commit("main", "one", files);
-    read(&repository.checkout(id).unwrap(), "./prod/", &"shop".parse().unwrap(), "git")
+    let source = SourceId::parse_relative(&Default::default(), "shop/git").unwrap();
+    read(&repository.checkout(id).unwrap(), &source, spec)
 }
 
 #[track_caller]
@@ -118,10 +125,86 @@ fn mistakes_have_file_and_line() {
             5,
             "out of the repository",
         ),
-        (SERVICE, "    volumes: ['./html:/html']\n", 4, "use configs"),
-        (SERVICE, "    secrets: [s]\nsecrets: { s: { file: s.txt } }", 5, "external: true"),
+        (SERVICE, "    volumes: ['./html:/html']\n", 4, "add :ro"),
+        (SERVICE, "    volumes: ['./html:/html:ro']\n", 4, "not in the commit"),
+        (SERVICE, "    volumes: ['../..:/html:ro']\n", 4, "not in the commit"),
     ] {
         let file = format!("{start}{rest}");
         refused(&[("prod/a.yaml", file.as_str())], &format!("prod/a.yaml:{line}"), text);
     }
+}
+
+#[test]
+fn read_only_mounts_and_secrets_come_from_the_commit() {
+    let text = format!(
+        "{SERVICE}    volumes: ['./conf:/etc/web:ro', '../top.json:/top:ro']\n    secrets: [key]\n\
+         secrets: {{ key: {{ file: key.txt }} }}\n"
+    );
+    let found = read_prod(&[
+        ("prod/compose.yaml", text.as_str()),
+        ("prod/conf/a/rules.yaml", RULES),
+        ("prod/conf/.b", "${HOME}"),
+        ("prod/key.txt", "hush"),
+        ("top.json", "{}"),
+    ])
+    .unwrap();
+    let task = &found.jobs[0].value.tasks[0];
+    let files =
+        task.options.config.iter().map(|(path, file)| (path.as_str(), file.content.as_str()));
+    assert_eq!(
+        Vec::from_iter(files),
+        [
+            ("/etc/web/.b", "${HOME}"),
+            ("/etc/web/a/rules.yaml", RULES),
+            ("/run/secrets/key", "hush"),
+            ("/top", "{}")
+        ]
+    );
+    let [hidden] = &task.volumes[..] else { panic!("{:?}", task.volumes) };
+    assert!(
+        hidden.source == VolumeSource::Tmpfs && hidden.target == "/etc/web" && hidden.read_only
+    );
+    assert!(
+        found.rules.is_empty() && found.warnings.iter().any(|text| text.contains("readers see it"))
+    );
+}
+
+#[test]
+fn files_of_other_programs_are_left_alone_only_beside_a_compose_file() {
+    let others = [
+        ("prod/app/package.json", r#"{"scripts": {"job": "x"}}"#),
+        ("prod/app/src/tsconfig.json", "{ // a comment\n \"include\": [\"src\"] }"),
+        ("prod/app/config.yaml", ""),
+        ("prod/app/Cargo.toml", "[package]"),
+    ];
+    let with = |more| [&others[..], &[("prod/app/compose.yaml", SERVICE), more]].concat();
+    let found = read_prod(&with(("prod/app/db.yaml", "job: db\nimage: db:1"))).unwrap();
+    assert_eq!((found.jobs.len(), found.foreign.len()), (2, 4));
+    refused(&with(("prod/app/db.yaml", "job: db\nimage: [")), "prod/app/db.yaml:2", "");
+    refused(&with(("prod/package.json", "{}")), "prod/package.json:1", "none of the keys");
+    let spec = SourceSpec { path: "prod/web.yaml".into(), ..SourceSpec::default() };
+    assert_eq!(
+        read_with(&[("prod/web.yaml", WEB), ("prod/a.json", "{}")], &spec).unwrap().jobs.len(),
+        1
+    );
+}
+
+#[test]
+fn separate_applications_share_no_name() {
+    let text = "services:\n  web: { image: a, depends_on: [db] }\n  db: { image: b, volumes: ['data:/d'] }\n\
+                volumes: { data: }\n";
+    let files = [
+        ("wiki/compose.yaml", text),
+        ("wiki/debug.yaml", text),
+        ("b/compose.yaml", &format!("name: blog\n{text}")),
+    ];
+    let found = read_with(&files, &SourceSpec { separate: true, ..SourceSpec::default() }).unwrap();
+    let names = Vec::from_iter(found.jobs.iter().map(|job| job.value.id().to_string()));
+    assert_eq!(names, ["shop/blog-web", "shop/blog-db", "shop/wiki-web", "shop/wiki-db"]);
+    let (web, db) = (&found.jobs[2].value, &found.jobs[3].value);
+    assert_eq!(web.depends_on[0].job, db.id());
+    assert_ne!(web.placement.together, found.jobs[0].value.placement.together);
+    assert_eq!(db.tasks[0].volumes[0].source, VolumeSource::Named("shop.wiki_data".into()));
+    let (network, settings) = db.tasks[0].options.networks.first_key_value().unwrap();
+    assert_eq!((network.as_str(), &settings.aliases[..]), ("wiki-default", &["db".to_owned()][..]));
 }

@@ -31,6 +31,12 @@ pub(super) struct PreviewArgs {
     /// The domain of their host names [default: localhost]
     #[arg(long, value_name = "DOMAIN", requires = "previews")]
     preview_domain: Option<String>,
+    /// Let the schedules of their workflows start runs
+    #[arg(long, requires = "previews")]
+    preview_schedules: bool,
+    /// Give them the secrets of --preview-like, which everybody who can push can then read
+    #[arg(long, requires = "preview_like")]
+    preview_secrets: bool,
 }
 
 impl PreviewArgs {
@@ -42,6 +48,8 @@ impl PreviewArgs {
             lifetime: self.preview_lifetime.map(duration_text),
             limit: self.preview_limit,
             domain: self.preview_domain,
+            schedules: self.preview_schedules,
+            secrets: self.preview_secrets,
         })
     }
 }

@@ -60,6 +60,12 @@ pub(super) struct PutSourceArgs {
     /// Allow calls to a server's loopback interface; implied if --git names it
     #[arg(long)]
     local: bool,
+    /// How long a sync waits for the batch jobs and runs that it would stop [default: 1h]
+    #[arg(long, value_name = "DURATION")]
+    grace: Option<Millis>,
+    /// Begin the names of each Compose application's jobs, volumes and networks with its own
+    #[arg(long)]
+    separate: bool,
     #[command(flatten)]
     previews: PreviewArgs,
     #[command(flatten)]
@@ -82,6 +88,8 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
         soak: args.soak.map(duration_text),
         notify: args.notify,
         local: args.local,
+        grace: args.grace.map(duration_text),
+        separate: args.separate,
         previews: args.previews.settings(),
     };
     let old = match context.client.json::<SourceStatus>(request(Method::GET, &id, None)).await {
@@ -112,6 +120,7 @@ fn dropped_flags(old: &PutSource, new: &PutSource) -> Vec<&'static str> {
             ("--signed-by", put.signed_by.is_some()),
             ("--after", put.after.is_some()),
             ("--notify", put.notify.is_some()),
+            ("--grace", put.grace.is_some()),
             ("--previews", put.previews.is_some()),
         ]
     };

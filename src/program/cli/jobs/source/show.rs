@@ -137,6 +137,7 @@ fn describe(status: &SourceStatus, output: &Output) -> String {
         let health = output.state(&row.health);
         text.push_str(&format!("applied: {}\njobs: {health}{since}\n", commit_line(commit)));
     }
+    text.extend(status.put_by_warning.iter().map(|why| format!("warning: {}\n", printable(why))));
     if let Some(error) = &status.notify_error {
         text.push_str(&format!("warning: a result was not delivered: {}\n", printable(error)));
     }

@@ -18,7 +18,7 @@ use crate::view::source::{SourceRow, SourceStatus, SyncRow};
 
 #[derive(Debug, Args)]
 pub(super) struct SyncWaitFlags {
-    /// Don't wait until the commit is applied
+    /// Don't wait until the commit is applied, and its batch jobs and runs have ended
     #[arg(long, short)]
     detach: bool,
     /// Stop waiting after this time, for example 5m; the sync continues
@@ -38,8 +38,14 @@ pub(super) enum SyncWait {
 impl SyncWait {
     fn has_ended(self, row: &SourceRow) -> bool {
         match self {
-            Self::Settings { .. } => !matches!(row.state.as_str(), "pending" | "syncing"),
-            Self::Request => !row.requested,
+            Self::Settings { .. } => match row.state.as_str() {
+                "pending" | "syncing" => false,
+                "deploying" => !row.working,
+                _ => true,
+            },
+            Self::Request => {
+                !row.requested && (!row.working || row.declined.is_some() || row.state == "failed")
+            }
         }
     }
 
@@ -65,6 +71,13 @@ impl SyncWait {
                 return failed(why);
             }
         };
+        let is_applied = match self {
+            Self::Settings { .. } => state == "failed" && problems.is_empty(),
+            Self::Request => state == "applied",
+        };
+        if let Some(why) = row.work_error.as_ref().filter(|_| is_applied) {
+            return failed(&format!("source {id} failed: {why}"));
+        }
         match state.as_str() {
             "failed" => Err(refusal(id, commit, problems)),
             "blocked" => Err(Failure::failed(format!(

@@ -11,6 +11,7 @@ use crate::model::node::NodeState;
 use crate::model::project::ProjectState;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::MassLoss;
+use crate::planner::sources::{ReleaseProgress, progress};
 use crate::series::names::INSTANCE;
 use crate::state::State;
 use crate::state::certificates::CoveredHosts;
@@ -95,18 +96,22 @@ pub(super) fn many_lost_nodes(input: &RuleInput) -> Vec<Condition> {
 pub(super) fn failing_sources(input: &RuleInput) -> Vec<Condition> {
     let mut found = Vec::new();
     for (id, source) in input.state.sources().all() {
-        if source.is_suspended(input.now)
+        if (source.is_suspended(input.now) && source.revoked.is_none())
             || source.spec.preview_of.is_some()
             || input.state.inactive_block(&id.project).is_some()
         {
             continue;
         }
-        let what = if source.error.is_some() {
+        let what = if source.revoked.is_some() {
+            "is suspended, since its maker has lost the token or a role"
+        } else if source.error.is_some() {
             "can't read its repository"
         } else if source.failure.is_some() {
             "can't apply its commit"
         } else if source.items.values().any(|item| item.reverted.is_some()) {
             "has a job that was reverted"
+        } else if matches!(progress(&input.state, id, source), ReleaseProgress::Failed(_)) {
+            "has a batch job or a pipeline that has failed"
         } else if source.blocked {
             "waits for a confirmation to prune"
         } else {

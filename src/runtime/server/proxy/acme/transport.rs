@@ -12,11 +12,9 @@ use http::response::Parts;
 use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 
+use crate::auth::client::{Authorities, outside_config};
 use crate::clock::SharedClock;
 use crate::env::Env;
 use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules};
@@ -46,15 +44,12 @@ pub(super) struct AcmeTransport {
 }
 
 impl AcmeTransport {
-    /// Trusts the certificate in the file `root`, or else the authorities of the host.
+    /// Trusts the certificates in the file `root`, or else the authorities of the host.
     pub(super) fn new(env: &Env, root: Option<&Path>) -> Result<Self, BoxError> {
         let mut rules = EgressRules::new(EgressRoute::Direct);
         rules.sends_user_agent = true;
         if let Some(path) = root {
-            let mut roots = RootCertStore::empty();
-            roots.add(CertificateDer::from_pem_file(path)?)?;
-            rules.tls =
-                Some(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+            rules.tls = Some(outside_config(&Authorities::parse(&std::fs::read(path)?)?)?);
         }
         let client = Arc::new(EgressClient::new(&env.egress, rules));
         Ok(Self { client, clock: env.clock.clone(), last: Arc::default() })

@@ -1,0 +1,215 @@
+//! Releases: pipelines and batch jobs in health, promotion and rollback, and syncs that wait.
+
+use super::*;
+use crate::model::allocation::{AllocReport, AllocStatus};
+use crate::model::source::SourceEvent;
+use crate::state::format::FOURTH;
+use crate::state::runs::RunChange;
+use crate::state::{Placement, Placements};
+
+/// An answer stands in for tests.
+const CI: &str = "{ job: ci, trigger: { push: one }, steps: { test: { gate: approve }, \
+                  it: { needs: test, job: a, set: { image: 'a:${{ trigger.commit }}' } } } }";
+const MIGRATE: &str =
+    "{ job: migrate, image: x, restart: { attempts: 0 }, reschedule: { attempts: 0 } }";
+const IDLE: &str = "{ job: a, image: x, replicas: 0 }";
+
+fn fixture() -> Fixture {
+    let mut f = Fixture::new(true);
+    f.apply(Command::RaiseFormat { format: FOURTH }).unwrap();
+    f.apply(Command::RegisterNode { spec: crate::model::node::Node::example("n1").spec }).unwrap();
+    let spec = SourceSpec { prune: true, notify: "url".parse().ok(), ..SourceSpec::default() };
+    f.act(SourceAction::Put(spec.into()));
+    f
+}
+
+impl Fixture {
+    fn answer(&mut self, run: &str, yes: bool) {
+        let (run, step, answers) = (run.parse().unwrap(), "test".into(), Default::default());
+        let change = RunChange::Answer { run, step, yes, answers, by: "ann".into() };
+        self.apply(Command::ChangeRuns(Box::new(change))).unwrap();
+    }
+
+    /// Completes the deployment of `a`, and records the health.
+    fn settle(&mut self) -> bool {
+        if self.state.latest_deployment(self.job("a")).is_some_and(|latest| latest.active()) {
+            self.end_deployment(false);
+        }
+        if let Some(step) = health_step(&self.state, &self.id, self.now) {
+            self.step(step).unwrap();
+        }
+        self.source().applied.last().unwrap().healthy_since.is_some()
+    }
+
+    fn release(&mut self, commit: &str, run: &str, passes: bool) {
+        self.push(commit, &[IDLE, CI]);
+        assert!(!self.settle(), "{commit} is healthy before its run has ended");
+        self.answer(run, passes);
+        assert_eq!(self.settle(), passes);
+    }
+
+    fn image(&self) -> &str {
+        self.job("a").spec().tasks[0].image().unwrap().0
+    }
+
+    fn soaked(&self, soak: u64) -> Option<String> {
+        let spec = SourceSpec { soak: Millis(soak), ..SourceSpec::default() }.into();
+        soaked_commit(&self.state, &Source { spec, ..Source::default() }, &self.id, self.now)
+            .unwrap()
+    }
+
+    fn has_failed(&self) -> bool {
+        matches!(progress(&self.state, &self.id, &self.source()), ReleaseProgress::Failed(_))
+    }
+
+    fn failures_reported(&self) -> usize {
+        self.source().reports.iter().filter(|report| report.event == SourceEvent::Failed).count()
+    }
+
+    fn roll_back(&mut self) -> Result<Reply, Rejected> {
+        self.apply(SourceAction::Rollback { by: "ann".into(), to: None }.on(&self.id))
+    }
+
+    fn start_migration(&mut self) {
+        let (job, node) = ("migrate".parse().unwrap(), "n1".parse().unwrap());
+        let (version, (ports, gpus, previous, step)) =
+            (self.job("migrate").current().version, Default::default());
+        let mut rows = Placements::default();
+        rows.push(Placement { job, version, index: 0, node, ports, gpus, previous, step });
+        self.apply(Command::Place(Box::new(rows))).unwrap();
+        self.report(AllocStatus::Running);
+    }
+
+    fn report(&mut self, status: AllocStatus) {
+        let alloc = self.state.allocs().max_by_key(|alloc| alloc.id).unwrap();
+        let (id, generation, node) = (alloc.id, alloc.grant.generation, alloc.node.clone());
+        let (health, ready, tasks, message, kind) = Default::default();
+        let reports =
+            vec![AllocReport { id, generation, status, health, ready, tasks, message, kind }];
+        let agent_id = self.state.node(&node).unwrap().agent_id;
+        self.apply(Command::ReportAllocs { node, agent_id, reports }).unwrap();
+    }
+}
+
+#[test]
+fn a_commit_whose_pipeline_has_failed_is_neither_promoted_nor_the_target_of_a_rollback() {
+    let mut f = fixture();
+    f.release("1", "ci.1", true);
+    f.release("2", "ci.2", false);
+    assert!(f.has_failed() && f.failures_reported() == 1);
+    assert_eq!(f.soaked(0).as_deref(), Some("1"));
+    f.release("3", "ci.3", true);
+    assert_eq!(f.image(), "a:3");
+    f.roll_back().unwrap();
+    f.push("3", &[IDLE, CI]);
+    assert_eq!((f.source().synced(), f.image()), (Some("1"), "a:1"));
+    assert!(f.settle() && f.state.runs().all().count() == 3);
+    assert!(f.roll_back().unwrap_err().message.contains("name one with --to"));
+    // The next change of the file keeps what was brought back.
+    f.push("4", &[&IDLE.replace("replicas: 0", "replicas: 0, priority: 7"), CI]);
+    assert_eq!(f.image(), "a:1");
+}
+
+#[test]
+fn a_force_push_back_cancels_the_removed_pipeline_and_undoes_its_deployment() {
+    let mut f = fixture();
+    f.release("1", "ci.1", true);
+    f.push("2", &[IDLE, CI]);
+    f.answer("ci.2", true);
+    f.push("3", &[IDLE, CI]);
+    assert_eq!(f.image(), "a:2");
+    f.push("1", &[IDLE, CI]);
+    assert_eq!(f.image(), "a:1");
+    assert!(f.settle() && f.state.runs().active().next().is_none());
+}
+
+#[test]
+fn a_pipeline_that_the_source_does_not_own_runs_again_after_a_rollback() {
+    let mut f = fixture();
+    for file in [IDLE, CI] {
+        let spec = read(file, Format::Yaml).unwrap().remove(0).into();
+        f.apply(Command::SubmitJob { spec, if_version: None }).unwrap();
+    }
+    for (head, run) in [("1", "ci.1"), ("2", "ci.2"), ("1", "ci.3")] {
+        f.push(head, &[]);
+        f.answer(run, true);
+        assert!(f.settle());
+        assert_eq!(f.image(), format!("a:{head}"));
+    }
+}
+
+#[test]
+fn a_workflow_that_follows_the_pipeline_belongs_to_the_release() {
+    let next =
+        "{ job: next, trigger: { event: completed, job: ci }, steps: { test: { gate: approve } } }";
+    let mut f = fixture();
+    f.push("1", &[IDLE, CI, next]);
+    f.answer("ci.1", true);
+    assert!(!f.settle() && !f.has_failed());
+    f.answer("next.1", false);
+    assert!(f.has_failed());
+}
+
+#[test]
+fn commits_that_change_nothing_continue_a_soak_and_are_rolled_back_together() {
+    let mut f = fixture();
+    let fixed = IDLE.replace("image: x", "image: fixed");
+    for (commit, file) in [("old", IDLE), ("fix", &fixed), ("readme", &fixed), ("notes", &fixed)] {
+        f.now = f.now + Millis(6);
+        f.push(commit, &[file]);
+        assert!(f.settle());
+    }
+    assert_eq!(f.soaked(10).as_deref(), Some("notes"));
+    f.roll_back().unwrap();
+    assert_eq!((f.source().hold.as_deref(), f.soaked(10)), (Some("old"), None));
+}
+
+#[test]
+fn a_sync_waits_for_a_running_batch_job_until_its_time_is_over() {
+    let next = MIGRATE.replace("image: x", "image: z");
+    for ends in [true, false] {
+        let mut f = fixture();
+        f.push("1", &[MIGRATE]);
+        f.start_migration();
+        assert_eq!([f.push("2", &[&next]), f.push("2", &[&next])], ["waits", "idle"]);
+        f.now = f.now + Millis::from_secs(3599);
+        assert_eq!(f.push("3", &[&next]), "waits");
+        if ends {
+            f.report(AllocStatus::Complete);
+        } else {
+            f.now = f.now + Millis::from_secs(1);
+        }
+        assert_eq!(f.push("3", &[&next]), "migrate");
+        assert_eq!(f.source().waiting, None);
+    }
+}
+
+#[test]
+fn a_workflow_is_pruned_only_after_the_cleanup_of_its_runs() {
+    let flow = "{ job: ci, trigger: { push: one }, steps: { work: { gate: approve }, \
+                clean: { needs: { work: ended }, run: x } } }";
+    let mut f = fixture();
+    f.push("1", &[A, B, C, flow]);
+    assert_eq!(f.push("2", &[A, B, C]), "waits");
+    f.now = f.now + Millis::from_secs(3600);
+    assert_eq!([f.push("2", &[A, B, C]), f.push("2", &[A, B, C])], ["waits"; 2]);
+    let run = f.state.runs().active().next().unwrap();
+    assert!(run.cancelled && run.cleanup_until().is_some() && f.job("ci").active());
+}
+
+#[test]
+fn a_failed_batch_job_fails_the_sync_also_when_it_has_expired() {
+    let mut f = fixture();
+    f.push("1", &[IDLE, MIGRATE]);
+    f.start_migration();
+    assert!(!f.settle() && !f.has_failed());
+    f.report(AllocStatus::Failed);
+    assert!(f.has_failed() && f.failures_reported() == 1);
+    f.push("2", &[IDLE, MIGRATE]);
+    let (allocs, jobs) =
+        (f.state.allocs().map(|alloc| alloc.id).collect(), vec!["migrate".parse().unwrap()]);
+    f.apply(Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) }).unwrap();
+    assert!(f.has_failed() && !f.settle());
+    f.push("3", &[IDLE, &MIGRATE.replace("image: x", "image: z")]);
+    assert!(!f.has_failed());
+}

@@ -1,0 +1,167 @@
+//! Batch jobs and runs: those that a commit has started, and those that the next one would cut off.
+
+use crate::limits::SYNC_WRITES_MAX;
+use crate::model::allocation::AllocStatus;
+use crate::model::job::JobKind;
+use crate::model::name::{JobId, JobName};
+use crate::model::run::RunId;
+use crate::model::source::{ItemKey, OwnedItem, PipelineResult, SourceId};
+use crate::model::time::Timestamp;
+use crate::model::workflow::StepAction;
+use crate::state::format::FOURTH;
+use crate::state::runs::Run;
+use crate::state::sources::{ItemContent, ItemWrite, Source, SyncStep, WriteAction};
+use crate::state::{JobOutcome, State};
+
+/// How far the batch jobs and the pipeline of the applied commit are, from best to worst.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReleaseProgress {
+    Done,
+    /// A run is paused, or at a gate, which may take days.
+    Waiting(String),
+    Running(String),
+    Failed(String),
+}
+
+fn batch_progress(state: &State, id: &JobId, item: &OwnedItem) -> ReleaseProgress {
+    let job = state.job(id).filter(|job| matches!(job.spec().kind, JobKind::Batch { .. }));
+    let is_as_written = job.is_some_and(|job| job.current().version == item.version);
+    let outcome = job.and_then(|job| job.outcome);
+    if job.is_some_and(|job| job.active()) && (is_as_written || item.has_failed) {
+        ReleaseProgress::Running(format!("job {} has not completed yet", id.name))
+    } else if item.has_failed || (is_as_written && outcome == Some(JobOutcome::Failed)) {
+        let (name, project) = (&id.name, &id.project);
+        ReleaseProgress::Failed(format!(
+            "job {name} has failed; push a fix, or run it again: orch restart {name} -p {project}"
+        ))
+    } else {
+        ReleaseProgress::Done
+    }
+}
+
+fn is_held(run: &Run) -> bool {
+    let is_at_gate = |(step, index): (&crate::model::workflow::Step, u16)| {
+        matches!(step.action, StepAction::Gate(_))
+            && run.cell(index, 0).is_some_and(|cell| !cell.status.ended())
+    };
+    run.paused || run.workflow.steps.iter().zip(0..).any(is_at_gate)
+}
+
+fn run_progress(
+    state: &State,
+    id: &JobId,
+    commit: &str,
+    result: PipelineResult,
+) -> ReleaseProgress {
+    let remedy = || format!("orch runs start {} -p {}", id.name, id.project);
+    let is_gone = state.job(id).is_none_or(|job| !job.active() || job.spec().workflow.is_none());
+    match (result, state.active_runs_for(id, commit).last()) {
+        (PipelineResult::Succeeded, _) => ReleaseProgress::Done,
+        (_, Some(run)) if is_held(run) => {
+            ReleaseProgress::Waiting(format!("run {} is paused, or waits at a gate", run.id))
+        }
+        (_, Some(run)) => ReleaseProgress::Running(format!("run {} has not ended yet", run.id)),
+        (PipelineResult::Failed(number), None) => ReleaseProgress::Failed(format!(
+            "run {} did not succeed; push a fix, or try again: {}",
+            RunId { job: id.clone(), number },
+            remedy()
+        )),
+        // A later log entry may still start it.
+        (PipelineResult::Pending, None) if state.backlog() > 0 && !is_gone => {
+            ReleaseProgress::Running(format!("{} has not started yet", id.name))
+        }
+        (PipelineResult::Pending, None) => ReleaseProgress::Failed(format!(
+            "{} has no run for it, since it was paused, stopped or busy; start one: {}",
+            id.name,
+            remedy()
+        )),
+    }
+}
+
+/// That of its worst batch job or run.
+pub fn progress(state: &State, id: &SourceId, source: &Source) -> ReleaseProgress {
+    let batch = source.items.iter().filter_map(|(key, item)| match key {
+        ItemKey::Job(name) if !item.orphaned => Some(batch_progress(state, &id.job(name), item)),
+        _ => None,
+    });
+    let runs = source.applied.last().filter(|_| source.complete).into_iter().flat_map(|last| {
+        let all = last.pipeline.iter();
+        all.map(|(name, result)| run_progress(state, &id.job(name), &last.commit.id, *result))
+    });
+    batch.chain(runs).max().unwrap_or(ReleaseProgress::Done)
+}
+
+fn has_runs(state: &State, id: &JobId) -> bool {
+    !state.runs().active_of(id).is_empty()
+}
+
+fn is_busy(state: &State, id: &JobId) -> bool {
+    let is_batch =
+        state.job(id).is_some_and(|job| matches!(job.spec().kind, JobKind::Batch { .. }));
+    let mut live = state.live_of(id).filter(|alloc| alloc.is_active());
+    has_runs(state, id) || (is_batch && live.any(|alloc| alloc.status != AllocStatus::Pending))
+}
+
+/// What a sync does about the work that its writes would cut off.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WorkDecision {
+    /// It goes on, and stops these batch jobs, whose time is over.
+    Continue(Vec<JobName>),
+    Wait(Option<SyncStep>),
+}
+
+pub fn wait_for_work(
+    state: &State,
+    id: &SourceId,
+    source: &Source,
+    writes: &[ItemWrite],
+    now: Timestamp,
+) -> WorkDecision {
+    let busy = writes.iter().filter_map(|write| match (&write.key, &write.action) {
+        // Runs keep their version of a workflow.
+        (ItemKey::Job(name), WriteAction::Put(ItemContent::Job(new)))
+            if new.workflow.is_some() && has_runs(state, &id.job(name)) =>
+        {
+            None
+        }
+        (ItemKey::Job(name), WriteAction::Put(_) | WriteAction::Prune) => {
+            is_busy(state, &id.job(name)).then(|| name.clone())
+        }
+        _ => None,
+    });
+    let busy: Vec<JobName> = busy.take(SYNC_WRITES_MAX).collect();
+    if busy.is_empty() || state.format() < FOURTH {
+        return WorkDecision::Continue(busy);
+    }
+    let Some(known) = source.waiting.as_ref().filter(|one| one.until <= now) else {
+        let is_known = source
+            .waiting
+            .as_ref()
+            .is_some_and(|one| (one.epoch, &one.jobs) == (source.epoch, &busy));
+        return WorkDecision::Wait((!is_known).then_some(SyncStep::Wait(busy)));
+    };
+    let ids = Vec::from_iter(busy.iter().map(|name| id.job(name)));
+    let mut runs =
+        ids.iter().flat_map(|job| state.runs().of(job)).filter(|run| run.active()).peekable();
+    if runs.peek().is_none() {
+        return WorkDecision::Continue(busy);
+    }
+    // Their cleanup steps have a bound of their own.
+    let is_known = known.epoch == source.epoch && runs.all(|run| run.cancelled);
+    WorkDecision::Wait((!is_known).then_some(SyncStep::Wait(busy)))
+}
+
+/// Whether the planned sync still has to wait, so that planning it again is of no use.
+pub fn is_waiting(state: &State, id: &SourceId, source: &Source, now: Timestamp) -> bool {
+    source.waiting.as_ref().is_some_and(|one| {
+        one.epoch == source.epoch
+            && now < one.until
+            && one.jobs.iter().any(|name| is_busy(state, &id.job(name)))
+    })
+}
+
+/// The step that ends a wait whose work has ended, so that the next one gets its whole time.
+pub fn ended_wait(state: &State, id: &SourceId, source: &Source) -> Option<SyncStep> {
+    let mut jobs = source.waiting.as_ref()?.jobs.iter();
+    (!jobs.any(|name| is_busy(state, &id.job(name)))).then_some(SyncStep::Wait(Vec::new()))
+}

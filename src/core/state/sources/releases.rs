@@ -1,0 +1,162 @@
+//! Releases: a commit together with what its pipeline has deployed. From format 4 on, a source keeps
+//! that for each applied commit, and brings it back when it returns to one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Source;
+use crate::format::FOURTH;
+use crate::model::name::JobName;
+use crate::model::source::{
+    AppliedCommit, ItemKey, OwnedItem, PipelineResult, SourceCommit, SourceId,
+};
+use crate::model::workflow::{DeployedValues, StepAction};
+use crate::runs::{RunAction, RunVerb, TriggerKey};
+use crate::{ApplyContext, State, cost};
+
+impl Source {
+    fn applied_commit(&self, commit: &str) -> Option<&AppliedCommit> {
+        self.applied.iter().find(|one| one.commit.id == commit)
+    }
+
+    /// Whether a sync of this commit brings back what was deployed for it.
+    pub fn returns_to(&self, commit: &str) -> bool {
+        self.synced() != Some(commit)
+            && self.applied_commit(commit).is_some_and(|one| one.has_values)
+    }
+
+    /// The deployed values that a job has with this commit.
+    pub fn deployed_for<'i>(
+        &self,
+        item: &'i OwnedItem,
+        commit: &str,
+    ) -> Option<&'i Arc<DeployedValues>> {
+        if self.returns_to(commit) { item.releases.get(commit) } else { item.deployed.as_ref() }
+    }
+
+    /// The commits of the running release, oldest first.
+    pub(super) fn current_release(&self) -> &[AppliedCommit] {
+        let first = self.applied.iter().rposition(|one| !one.is_unchanged).unwrap_or(0);
+        let last = self.applied.last().map(|last| &last.commit.id);
+        let is_current = last == self.current.as_ref().map(|commit| &commit.id);
+        if is_current { &self.applied[first..] } else { &[] }
+    }
+
+    /// Changes the items that have, or had, deployed values.
+    fn edit_deployed(&mut self, edit: impl Fn(&mut OwnedItem)) {
+        for (key, item) in &self.items.clone() {
+            if item.deployed.is_some() || !item.releases.is_empty() {
+                self.items.get_mut(key).into_iter().for_each(&edit);
+            }
+        }
+    }
+}
+
+impl State {
+    /// Whether a source can undo what the pipeline of a commit has changed: it owns each workflow,
+    /// and each job in which they set something.
+    fn owns_pipeline(&self, id: &SourceId, source: &Source, applied: &AppliedCommit) -> bool {
+        let owns = |name: &JobName| source.items.contains_key(&ItemKey::Job(name.clone()));
+        applied.pipeline.keys().all(|name| {
+            let workflow = self.job(&id.job(name)).and_then(|job| job.spec().workflow.as_ref());
+            let mut steps = workflow.into_iter().flat_map(|workflow| &workflow.steps);
+            owns(name)
+                && steps.all(|step| match &step.action {
+                    StepAction::Job(step) => step.set.is_empty() || owns(&step.job),
+                    _ => true,
+                })
+        })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Ends the time in which the last applied commit runs.
+    pub(super) fn leave_commit(&mut self, source: &mut Source) {
+        let was_complete = std::mem::take(&mut source.complete);
+        let Some(last) = source.applied.last_mut().filter(|_| was_complete) else { return };
+        last.healthy_for = last.healthy_since.take().map(|since| self.stamp.at.since(since));
+        if self.state.format() < FOURTH {
+            return;
+        }
+        last.has_values = true;
+        let left = last.commit.id.clone();
+        let kept = Vec::from_iter(source.applied.iter().map(|one| one.commit.id.clone()));
+        self.work.add_each(source.items.len(), cost::LOOKUP);
+        source.edit_deployed(|item| {
+            item.releases.retain(|commit, _| *commit != left && kept.contains(commit));
+            item.releases.extend(item.deployed.clone().map(|values| (left.clone(), values)));
+        });
+    }
+
+    /// Makes a commit the one that the source writes.
+    pub(super) fn enter_commit(&mut self, source: &mut Source, commit: &Arc<SourceCommit>) {
+        self.leave_commit(source);
+        if source.returns_to(&commit.id) {
+            self.work.add_each(source.items.len(), cost::LOOKUP);
+            source.edit_deployed(|item| item.deployed = item.releases.get(&commit.id).cloned());
+        }
+        source.current = Some(commit.clone());
+    }
+
+    /// The entry for a commit that was written completely. Starts its pipeline, unless that has
+    /// succeeded before and its values are back.
+    pub(super) fn begin_release(
+        &mut self,
+        id: &SourceId,
+        source: &Source,
+        commit: &Arc<SourceCommit>,
+    ) -> AppliedCommit {
+        let (known, mut pipeline) = (source.applied_commit(&commit.id), BTreeMap::new());
+        let is_last = source.applied.last().is_some_and(|last| last.commit.id == commit.id);
+        let is_back = |known: &&AppliedCommit| {
+            known.has_values
+                && known.pipeline.values().all(|result| *result == PipelineResult::Succeeded)
+                && self.state.owns_pipeline(id, source, known)
+        };
+        let has_releases = self.state.format() >= FOURTH;
+        self.work.add_each(known.map_or(0, |known| known.pipeline.len()), cost::JOB);
+        if let Some(known) = known.filter(|known| !has_releases || is_last || is_back(known)) {
+            pipeline.clone_from(&known.pipeline);
+        } else {
+            self.queue_push(id, source, commit);
+            if has_releases {
+                pipeline.extend(self.pending_runs(id, &TriggerKey::Push(id.clone())));
+            }
+        }
+        AppliedCommit { commit: commit.clone(), pipeline, ..AppliedCommit::default() }
+    }
+
+    /// The workflows that a trigger starts with the commit of this source.
+    pub(super) fn pending_runs(
+        &self,
+        id: &SourceId,
+        key: &TriggerKey,
+    ) -> Vec<(JobName, PipelineResult)> {
+        let listeners = self.state.runs.listeners(key);
+        self.work.add_each(listeners.len(), cost::ROW);
+        let keeps_commit = |job: &&crate::Job| {
+            let named =
+                Vec::from_iter(job.spec().workflow.iter().flat_map(|one| one.push_sources()));
+            named.is_empty() || named.contains(&&id.name)
+        };
+        let jobs = listeners.iter().filter_map(|(job, _)| self.state.job(job).map(|job| &**job));
+        jobs.filter(keeps_commit)
+            .map(|job| (job.spec().name.clone(), PipelineResult::Pending))
+            .collect()
+    }
+
+    /// Cancels the pipelines of the commits that a source has gone back from: they would deploy them.
+    pub(super) fn cancel_other_pipelines(&mut self, id: &SourceId, commit: &str) {
+        let Some(source) = self.state.sources.get(id).cloned() else { return };
+        let action = RunAction::of(RunVerb::Cancel, &format!("source:{id}"));
+        for other in source.applied.iter().filter(|other| other.commit.id != commit) {
+            let pending = other.pipeline.iter().filter(|row| *row.1 == PipelineResult::Pending);
+            for job in pending.map(|(name, _)| id.job(name)) {
+                self.work.add_each(self.state.runs.active_of(&job).len(), cost::LOOKUP);
+                let runs = self.state.active_runs_for(&job, &other.commit.id);
+                let numbers = Vec::from_iter(runs.map(|run| run.id.number));
+                self.each_run(&job, &numbers, &action);
+            }
+        }
+    }
+}
