@@ -280,8 +280,9 @@ impl Runtime for Docker {
         self.warm.notify(sink.clone());
         async move {
             // Without this filter, the events of health checks would flood the stream.
-            let filters =
-                [("type", &["container"][..]), ("event", &["die", "destroy", "restart"][..])];
+            // Podman matches its own names for the first two.
+            let actions = ["die", "destroy", "restart", "died", "remove"];
+            let filters = [("type", &["container"][..]), ("event", &actions[..])];
             let own: BTreeMap<_, _> = owned_by(owner, &filters).into_iter().collect();
             // Adopted containers don't have orch's labels, so they are found by Mesos' own.
             let mut taken = own.clone();
