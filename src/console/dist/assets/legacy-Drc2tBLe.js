@@ -1,0 +1,1 @@
+import{xn as e}from"./index-Af2c5enZ.js";e();
