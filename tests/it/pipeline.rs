@@ -86,6 +86,7 @@ fn signed_commits_are_built_tested_deployed_and_reported() {
     let second =
         git.commit("Break it", &[("deploy/site.yaml", changed.as_str()), ("title.txt", "")]);
     expect("run_failed", Some("site-ci.2"), &second);
+    expect("failed", None, &second);
     expect_page(&first);
 
     git.sign_as("eve", "-t ed25519");

@@ -22,6 +22,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::policy::ScanVerdict;
 use crate::model::source::{ItemKey, SourceId, SyncProblem, SyncRecord};
 use crate::model::time::Timestamp;
+use crate::model::variable::Layer;
 use crate::planner::sources::{SyncChanges, changes};
 use crate::query::{diff, expose, job, workflow_warnings};
 use crate::state::policies::PolicyChange;
@@ -172,6 +173,29 @@ impl CommitTrial {
 
     /// Adds the warnings that depend on other jobs, once the state has all of the commit.
     fn warn_of_references(&mut self) {
+        let written = BTreeSet::from_iter(self.plan.writes.iter().map(|write| &write.key));
+        let variables = written.iter().filter_map(|key| match key {
+            ItemKey::Variable(job, path) => Some((job, path)),
+            _ => None,
+        });
+        for (job, path) in variables {
+            let layer = match job {
+                Some(name) => Layer::Job(self.id.job(name)),
+                None => Layer::Project(self.id.project.clone()),
+            };
+            let variable = (layer, path.clone());
+            for key in self.source.items.keys().filter(|key| !written.contains(key)) {
+                if let ItemKey::Job(name) = key
+                    && let Some(job) = self.state.job(&self.id.job(name))
+                    && job.outcome.is_some()
+                    && self.state.reads_variable(job.spec(), &variable)
+                {
+                    self.plan.warnings.push(format!(
+                        "job {name} does not run again for the new {path}; change its file too"
+                    ));
+                }
+            }
+        }
         for write in &self.plan.writes {
             if let WriteAction::Put(ItemContent::Job(spec)) = &write.action
                 && self.plan.warnings.len() < SYNC_DETAILS_KEPT

@@ -12,6 +12,7 @@ use super::{poll, previews, sync};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::control::Context;
 use crate::model::source::SourceId;
+use crate::planner::sources::soak_restart;
 use crate::state::sources::SourceTable;
 
 /// Fetches that start at once, as when many sources follow one repository.
@@ -31,6 +32,21 @@ impl Controller for SourceController {
             let (mut tasks, fetches) =
                 (JoinSet::new(), Arc::new(Semaphore::new(CONCURRENT_FETCHES)));
             let mut workers = BTreeMap::<SourceId, (watch::Sender<()>, AbortHandle)>::new();
+            let worker = |id: &SourceId, changes| SourceWorker {
+                context: self.0.clone(),
+                id: id.clone(),
+                term: context.term,
+                changes,
+            };
+            // Before any source can take a commit that has soaked.
+            let state = views.borrow().state.clone();
+            for (id, source) in state.sources().all() {
+                if let Some(step) = soak_restart(&state, id) {
+                    let worker = worker(id, watch::channel(()).1);
+                    worker.step(source, step).await.map_err(|problem| problem.detail)?;
+                }
+            }
+            drop(state);
             loop {
                 let table = views.borrow_and_update().state.sources().clone();
                 if !table.is_same(&known) {
@@ -45,12 +61,7 @@ impl Controller for SourceController {
                         }
                         let (sender, _) = workers.entry(id.clone()).or_insert_with(|| {
                             let (sender, changes) = watch::channel(());
-                            let worker = SourceWorker {
-                                context: self.0.clone(),
-                                id: id.clone(),
-                                term: context.term,
-                                changes,
-                            };
+                            let worker = worker(id, changes);
                             let syncs = sync::run(worker.clone(), fetches.clone());
                             let syncs = futures::future::join(syncs, previews::run(worker.clone()));
                             (sender, tasks.spawn(futures::future::join(poll::run(worker), syncs)))

@@ -161,6 +161,10 @@ impl SyncLoop {
                 plan.warnings.splice(..0, stopped.iter().map(warning));
             }
         }
+        if plan.warnings.len() > SYNC_DETAILS_KEPT {
+            plan.warnings[SYNC_DETAILS_KEPT - 1] =
+                "there are more warnings than are kept".to_owned();
+        }
         let warnings = plan.warnings.iter().take(SYNC_DETAILS_KEPT);
         let mut record = SyncRecord {
             number: source.last_sync() + 1,

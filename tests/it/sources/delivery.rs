@@ -108,7 +108,7 @@ fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
     let directory = shop.cluster.path().display().to_string();
     let commit = |number: u8, code: u8| {
         let text = format!(
-            "job: migrate\nrestart: {{ attempts: 0 }}\nreschedule: {{ attempts: 0 }}\ncommand: [sh, -c, 'cd {directory}; \
+            "job: migrate\nretries: 0\ncommand: [sh, -c, 'cd {directory}; \
              echo begin {number} >>log; until [ -e go ]; do sleep 0.1; done; echo end {number} >>log; exit {code}']\n"
         );
         shop.git.commit("Migrate", &[("migrate.yaml", text.as_str())])
@@ -129,4 +129,18 @@ fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
     assert_eq!(shop.push("failed")["in_sync"], false);
     commit(3, 0);
     shop.orch("source sync shop").ok().says(&["synced"]);
+}
+
+#[test]
+fn a_variable_that_a_completed_batch_job_reads_gets_a_warning() {
+    let shop = Fixture::new(Cluster::single("process"));
+    let job = "job: migrate\nretries: 0\nenv: { TO: { var: release } }\ncommand: [/bin/true]\n";
+    let values = |release: u8| format!("variables: {{ release: r{release} }}\n");
+    let first = shop.git.commit("One", &[("migrate.yaml", job), ("values.yaml", &values(1))]);
+    shop.put("shop", "");
+    shop.wait("shop", "synced", &first);
+    shop.git.commit("Two", &[("values.yaml", &values(2))]);
+    shop.orch("source sync shop")
+        .ok()
+        .says(&["job migrate does not run again for the new release"]);
 }

@@ -3521,9 +3521,9 @@ export interface components {
                 declined?: string | null;
                 /** @description The URL of the repository. */
                 git: string;
-                /** @description Of its jobs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
+                /** @description Of its jobs and runs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
                 health: string;
-                /** @description Whether `target` is applied, without drift, reverts or blocked pruning. */
+                /** @description Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning. */
                 in_sync: boolean;
                 /**
                  * Format: int32
@@ -3548,13 +3548,17 @@ export interface components {
                 /** @description Whether a requested sync or rollback has yet to end. */
                 requested: boolean;
                 /**
-                 * @description `pending`, `syncing`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`, `held`,
-                 *     `suspended`, `failed` or `unreachable`.
+                 * @description `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
+                 *     `held`, `suspended`, `failed` or `unreachable`.
                  */
                 state: string;
                 synced_at?: components["schemas"]["Time"] | null;
                 /** @description The ID of the commit that it should run. */
                 target?: string | null;
+                /** @description Why a batch job or the pipeline of `commit` has failed. */
+                work_error?: string | null;
+                /** @description Whether batch jobs or runs of `commit` are under way, other than at a gate. */
+                working?: boolean;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -4061,6 +4065,10 @@ export interface components {
             limit?: number | null;
             /** @description The quota of each [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's if lower]. */
             max?: string | null;
+            /** @description Their workflows keep their schedules. */
+            schedules?: boolean;
+            /** @description They get the secrets of `like`, which must be another project than the source's. */
+            secrets?: boolean;
         };
         /** @description Prices per hour. */
         Prices: {
@@ -4542,6 +4550,8 @@ export interface components {
             every?: string | null;
             /** @description The URL of the repository: HTTPS, HTTP or SSH, without a password. */
             git: string;
+            /** @description How long a sync waits for the batch jobs and runs that it would stop [default: 1h]. */
+            grace?: string | null;
             /** @description Allow a server's loopback interface; implied if `git` names it. */
             local?: boolean;
             /** @description Sync only on request. */
@@ -4555,6 +4565,8 @@ export interface components {
             prune?: boolean;
             /** @description A branch, a tag or a full name [default: HEAD, or that of `after`]. */
             ref?: string | null;
+            /** @description Begin the names of each Compose application's jobs, volumes and networks with its own. */
+            separate?: boolean;
             /** @description The text of an SSH allowed signers file; other commits are refused. */
             signed_by?: string | null;
             /** @description For how long [default: 0s]. */
@@ -4907,7 +4919,7 @@ export interface components {
         };
         /** @description A rollback. */
         RollbackSource: {
-            /** @description The start of the ID of an applied commit [default: the previous one, a healthy one first]. */
+            /** @description The start of the ID of an applied commit [default: the previous healthy release]. */
             to?: string | null;
         };
         /** @description Replaces the certificate authority. */
@@ -5396,9 +5408,9 @@ export interface components {
             declined?: string | null;
             /** @description The URL of the repository. */
             git: string;
-            /** @description Of its jobs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
+            /** @description Of its jobs and runs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
             health: string;
-            /** @description Whether `target` is applied, without drift, reverts or blocked pruning. */
+            /** @description Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning. */
             in_sync: boolean;
             /**
              * Format: int32
@@ -5423,13 +5435,17 @@ export interface components {
             /** @description Whether a requested sync or rollback has yet to end. */
             requested: boolean;
             /**
-             * @description `pending`, `syncing`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`, `held`,
-             *     `suspended`, `failed` or `unreachable`.
+             * @description `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
+             *     `held`, `suspended`, `failed` or `unreachable`.
              */
             state: string;
             synced_at?: components["schemas"]["Time"] | null;
             /** @description The ID of the commit that it should run. */
             target?: string | null;
+            /** @description Why a batch job or the pipeline of `commit` has failed. */
+            work_error?: string | null;
+            /** @description Whether batch jobs or runs of `commit` are under way, other than at a gate. */
+            working?: boolean;
         };
         /** @description A source with what it owns, and its history. */
         SourceStatus: components["schemas"]["SourceRow"] & {
@@ -5452,6 +5468,8 @@ export interface components {
             problems: components["schemas"]["SourceProblem"][];
             /** @description The caller that has last put it, and whose permissions it can't exceed. */
             put_by: string;
+            /** @description What that caller has lost since, if the source is not suspended for it. */
+            put_by_warning?: string | null;
             /** @description The roles that are bound to it. */
             roles: string[];
             /** @description Its settings. */

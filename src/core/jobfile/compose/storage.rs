@@ -203,10 +203,13 @@ fn host_path(
     report: &mut Diagnostics,
 ) -> String {
     if !path.starts_with('/') && is_repository(report) {
-        let message = format!(
-            "{path} is relative, but nodes have no checkout to write to; add :ro to get it from the \
-             commit, or use a named volume or an absolute path"
-        );
+        let why = if path.starts_with('~') {
+            "a source has no home directory;"
+        } else {
+            "nodes have no checkout to write to; add :ro to get it from the commit, or"
+        };
+        let message =
+            format!("{path} is relative, but {why} use a named volume or an absolute path");
         item.invalid(report, message);
     }
     model.absolute(path)

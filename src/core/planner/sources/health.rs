@@ -75,3 +75,15 @@ pub fn health_step(state: &State, id: &SourceId, now: Timestamp) -> Option<SyncS
         && health(state, id, source, now) == SourceHealth::Healthy;
     (is_healthy != known).then(|| SyncStep::Health(commit.to_owned(), is_healthy))
 }
+
+/// The step with which a new leader restarts a soak that another source waits for: nobody may have
+/// watched the jobs for a long time, and their agents have yet to report.
+pub fn soak_restart(state: &State, id: &SourceId) -> Option<SyncStep> {
+    let source = state.sources().get(id)?;
+    let commit = source.applied.last()?.healthy_since.and(source.synced())?;
+    let waits = |other: &Source| {
+        other.spec.after.as_ref() == Some(id) && other.head.as_deref() != Some(commit)
+    };
+    let is_awaited = state.sources().all().any(|(_, other)| waits(other));
+    is_awaited.then(|| SyncStep::Health(commit.to_owned(), false))
+}

@@ -10,7 +10,7 @@ mod tests;
 mod work;
 
 pub use self::changes::{SyncChanges, changes};
-pub use self::health::{SourceHealth, health, health_step, job_health};
+pub use self::health::{SourceHealth, health, health_step, job_health, soak_restart};
 pub use self::next::{NextSync, is_repeated_failure, next_sync, observation, soaked_commit};
 pub use self::previews::{branches_step, next_preview_step, preview_head, ref_names};
 pub use self::work::{

@@ -68,10 +68,10 @@ pub fn next_sync(
 }
 
 /// The head of a source with `after`: the newest commit that has soaked there, and none that came
-/// before the one that it has.
+/// before the one that it has. A head that was rolled back there before it was applied is given up.
 ///
 /// # Errors
-/// The other source is gone, or follows something else.
+/// The other source is gone or follows something else, or no commit is left.
 pub fn soaked_commit(
     state: &State,
     source: &Source,
@@ -87,13 +87,24 @@ pub fn soaked_commit(
             "after: there is no source {after} with the same URL and ref; put one of them again"
         )
     })?;
-    let own = source.head.as_ref().or(source.current.as_ref().map(|commit| &commit.id));
+    let (head, current) = (source.head.as_ref(), source.current.as_ref().map(|commit| &commit.id));
     let is_taken = |one: &&AppliedCommit| {
         let healthy = one.healthy_since.map(|since| now.since(since)).or(one.healthy_for);
-        Some(&one.commit.id) == own || (!one.rolled_back && healthy >= Some(spec.soak))
+        let id = Some(&one.commit.id);
+        id == current || (!one.rolled_back && (id == head || healthy >= Some(spec.soak)))
     };
-    let found = other.applied.iter().rev().find(is_taken).map(|one| one.commit.id.clone());
-    Ok(found.or_else(|| source.head.clone()))
+    let mut newest_first = other.applied.iter().rev();
+    if let Some(found) = newest_first.clone().find(is_taken) {
+        return Ok(Some(found.commit.id.clone()));
+    }
+    match (newest_first.find(|one| Some(&one.commit.id) == head), current) {
+        (None, _) => Ok(head.cloned()),
+        (Some(_), Some(current)) => Ok(Some(current.clone())),
+        (Some(gone), None) => Err(format!(
+            "after: source {after} has rolled back {}; wait until another commit has soaked there",
+            short_commit(&gone.commit.id)
+        )),
+    }
 }
 
 /// Whether two errors differ at most in numbers, such as ports, times and IDs of requests.

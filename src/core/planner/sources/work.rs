@@ -31,8 +31,9 @@ fn batch_progress(state: &State, id: &JobId, item: &OwnedItem) -> ReleaseProgres
         ReleaseProgress::Running(format!("job {} has not completed yet", id.name))
     } else if item.has_failed || (is_as_written && outcome == Some(JobOutcome::Failed)) {
         let (name, project) = (&id.name, &id.project);
+        let how = if job.is_some() && outcome.is_none() { "was stopped" } else { "has failed" };
         ReleaseProgress::Failed(format!(
-            "job {name} has failed; push a fix, or run it again: orch restart {name} -p {project}"
+            "job {name} {how}; push a fix, or run it again: orch restart {name} -p {project}"
         ))
     } else {
         ReleaseProgress::Done
@@ -62,7 +63,7 @@ fn run_progress(
         }
         (_, Some(run)) => ReleaseProgress::Running(format!("run {} has not ended yet", run.id)),
         (PipelineResult::Failed(number), None) => ReleaseProgress::Failed(format!(
-            "run {} did not succeed; push a fix, or try again: {}",
+            "run {} did not succeed, or was not approved; push a fix, or try again: {}",
             RunId { job: id.clone(), number },
             remedy()
         )),
@@ -102,6 +103,25 @@ fn is_busy(state: &State, id: &JobId) -> bool {
     has_runs(state, id) || (is_batch && live.any(|alloc| alloc.status != AllocStatus::Pending))
 }
 
+/// The running batch jobs of the pipelines that a return to an earlier commit cancels.
+fn batch_jobs_of_other_commits(state: &State, id: &SourceId, source: &Source) -> Vec<JobName> {
+    let Some(target) = source.target().filter(|target| source.returns_to(target)) else {
+        return Vec::new();
+    };
+    let mut names = Vec::new();
+    for other in source.applied.iter().filter(|other| other.commit.id != target) {
+        for workflow in other.pipeline.keys().map(|name| id.job(name)) {
+            let runs = state.active_runs_for(&workflow, &other.commit.id);
+            names.extend(runs.flat_map(|run| &run.workflow.steps).filter_map(|step| {
+                let StepAction::Job(step) = &step.action else { return None };
+                let job = id.job(&step.job);
+                (!has_runs(state, &job) && is_busy(state, &job)).then(|| step.job.clone())
+            }));
+        }
+    }
+    names
+}
+
 /// What a sync does about the work that its writes would cut off.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WorkDecision {
@@ -129,7 +149,11 @@ pub fn wait_for_work(
         }
         _ => None,
     });
-    let busy: Vec<JobName> = busy.take(SYNC_WRITES_MAX).collect();
+    let mut busy: Vec<JobName> =
+        busy.chain(batch_jobs_of_other_commits(state, id, source)).collect();
+    busy.sort();
+    busy.dedup();
+    busy.truncate(SYNC_WRITES_MAX);
     if busy.is_empty() || state.format() < FOURTH {
         return WorkDecision::Continue(busy);
     }

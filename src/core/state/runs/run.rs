@@ -305,7 +305,7 @@ impl Run {
     }
 
     /// Whether an approval was skipped after its timeout, here or in a run that a step has started.
-    pub(super) fn has_skipped_approval(&self) -> bool {
+    pub(crate) fn has_skipped_approval(&self) -> bool {
         self.steps.iter().zip(&self.workflow.steps).any(|(state, step)| {
             let has_timed_out = state.status == StepStatus::Unneeded && !state.cells.is_empty();
             state.lacks_approval || (has_timed_out && step.approval().is_some())

@@ -79,7 +79,7 @@ impl ApplyContext<'_> {
         let by = request.by.as_deref().unwrap_or("an unknown caller");
         for index in 0..self.events_so_far() {
             if let Some(Event::JobChanged { job, change, .. }) = self.event_at(index)
-                && matches!(change, JobChange::Completed | JobChange::Failed)
+                && matches!(change, JobChange::Completed | JobChange::Failed | JobChange::Stopped)
             {
                 self.note_batch_end(&job.clone());
             }

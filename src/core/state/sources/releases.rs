@@ -92,6 +92,12 @@ impl ApplyContext<'_> {
     pub(super) fn enter_commit(&mut self, source: &mut Source, commit: &Arc<SourceCommit>) {
         self.leave_commit(source);
         if source.returns_to(&commit.id) {
+            // Unless it ends a rollback, it goes back, as by a force-push.
+            let from = source.applied.iter_mut().skip_while(|one| one.commit.id != commit.id);
+            let mut later = from.peekable();
+            if later.next_if(|one| !one.rolled_back).is_some() {
+                later.for_each(|one| one.rolled_back = true);
+            }
             self.work.add_each(source.items.len(), cost::LOOKUP);
             source.edit_deployed(|item| item.deployed = item.releases.get(&commit.id).cloned());
         }

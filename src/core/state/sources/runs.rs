@@ -30,7 +30,8 @@ impl ApplyContext<'_> {
         let result = applied.pipeline.get_mut(&run.id.job.name);
         let result = result.filter(|result| **result != PipelineResult::Succeeded)?;
         self.work.add(4 * cost::ROW);
-        if run.status == RunStatus::Succeeded {
+        let is_unapproved = run.status == RunStatus::Succeeded && run.has_skipped_approval();
+        if run.status == RunStatus::Succeeded && !is_unapproved {
             *result = PipelineResult::Succeeded;
             let completed = TriggerKey::Job(run.id.job.clone(), JobEvent::Completed);
             for (name, pending) in self.pending_runs(&id, &completed) {
@@ -38,8 +39,8 @@ impl ApplyContext<'_> {
             }
         } else {
             *result = PipelineResult::Failed(run.id.number);
-            let (commit, detail) =
-                (applied.commit.clone(), format!("run {} {}", run.id, run.status.as_str()));
+            let how = if is_unapproved { "was not approved" } else { run.status.as_str() };
+            let (commit, detail) = (applied.commit.clone(), format!("run {} {how}", run.id));
             if is_current {
                 self.report_result(&id, &mut source, SourceEvent::Failed, commit, &detail);
             }
@@ -48,13 +49,17 @@ impl ApplyContext<'_> {
         Some(())
     }
 
-    /// Remembers the failure of a batch job, also beyond the job's expiry.
+    /// Remembers that a batch job has failed or was stopped, also beyond the job's expiry.
     pub(super) fn note_batch_end(&mut self, job: &JobId) -> Option<()> {
         let known = self.state.job(job).filter(|_| self.state.format() >= FOURTH)?;
         self.work.add_each(PROJECT_SOURCES_MAX, cost::LOOKUP);
         let key = ItemKey::Job(job.name.clone());
         let (id, item) = self.state.sources.owner(&job.project, &key)?;
-        let has_failed = known.outcome? == JobOutcome::Failed;
+        if !matches!(known.spec().kind, JobKind::Batch { .. }) || known.active() {
+            return None;
+        }
+        let has_failed = known.outcome != Some(JobOutcome::Complete);
+        let how = if known.outcome.is_some() { "has failed" } else { "was stopped" };
         let is_as_written = !item.orphaned && known.current().version == item.version;
         if item.has_failed == has_failed || (has_failed && !is_as_written) {
             return None;
@@ -67,7 +72,7 @@ impl ApplyContext<'_> {
                 &mut source,
                 SourceEvent::Failed,
                 commit,
-                &format!("{key} has failed"),
+                &format!("{key} {how}"),
             );
         }
         self.state.sources.all.insert(id, Arc::new(source));
@@ -113,12 +118,21 @@ impl ApplyContext<'_> {
             return None;
         }
         self.work.add(work::of(spec) + PROJECT_SOURCES_MAX as u64 * cost::LOOKUP);
+        let before = item.deployed.clone();
         item.deployed = item.deployed.unwrap_or_default().updated(spec, Some(step)).map(Arc::new);
         // The source may have gone on to the next commit meanwhile.
+        let source = self.state.sources.get(&id)?.clone();
         if let Some(((_, commit), values)) = run.commit().zip(item.deployed.clone())
-            && self.state.sources.get(&id)?.returns_to(&commit)
+            && source.returns_to(&commit)
         {
             item.releases.insert(commit, values);
+            let newer = source.current_release().first();
+            let result = newer.and_then(|one| one.pipeline.get(&run.id.job.name));
+            if result == Some(&PipelineResult::Succeeded) && item.deployed != before {
+                let by = format!("run {} of an earlier commit", run.id);
+                self.emit_source(&id, SourceEvent::Drifted, &format!("{key} was changed by {by}"));
+                (item.deployed, item.drift) = (before, Some((by, self.stamp.at)));
+            }
         }
         self.state.sources.edit(&id, |source| drop(source.items.insert(key, item)));
         Some(())

@@ -214,7 +214,7 @@ pub const RULES: &[BuiltinRule] = {
             "SourceFailing",
             300,
             State(cluster::failing_sources),
-            "a source can't read its repository, apply its commit, or prune",
+            "a source can't read its repository, apply its commit or prune, its work has failed, or it was revoked",
         ),
         warning("QuotaReached", 60, State(cluster::reached_quotas), "a project's quota is used up"),
         page(

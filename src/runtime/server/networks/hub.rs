@@ -153,6 +153,17 @@ impl NetworkHub {
             }
             concerned.insert(*block);
         }
+        // A node that is no peer yet has got the network too, and may get its key before the removal.
+        let left = old.blocks.difference(&new.blocks);
+        for block in left.filter(|block| !old.contents.peers.contains_key(block)) {
+            let node = self.blocks.iter().find(|row| row.1 == block).map(|row| row.0);
+            let has_network = |one: &NodeSubscription| one.sent.contains_key(&id);
+            if let Some(node) = node
+                && self.subscriptions.get(node).is_some_and(has_network)
+            {
+                self.former_peers.insert((Some(id.clone()), node.clone()), self.position);
+            }
+        }
         if delta.to != delta.from {
             concerned.extend(new.blocks.iter().copied());
             let members = delta.members.iter().filter(|row| row.1.is_none()).map(|row| row.0);

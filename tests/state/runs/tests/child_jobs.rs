@@ -213,7 +213,7 @@ fn the_event_of_a_job_that_a_step_waits_for_has_the_time_of_that_run() {
 #[test]
 fn a_failed_attempt_outlasts_those_that_have_succeeded() {
     let cells = crate::limits::STEP_ALLOCATIONS_KEPT + 1;
-    let matrix = format!("matrix: {{ i: '${{{{ {cells} }}}}' }}");
+    let matrix = format!("allow_failure: true, matrix: {{ i: '${{{{ {cells} }}}}' }}");
     let mut played = Played::new(&format!("job: a\nsteps: {{ it: {{ command: x, {matrix} }} }}"));
     played.start("a", &[]).unwrap();
     let placed = played.place();
@@ -227,8 +227,10 @@ fn a_failed_attempt_outlasts_those_that_have_succeeded() {
         message: String::new(),
         kind: None,
     };
-    let reports = placed.iter().enumerate().map(report).collect();
-    let node = Node::example("n1").spec;
-    played.apply(Command::ReportAllocs { node: node.name, agent_id: node.agent_id, reports });
+    assert_eq!(placed.len(), cells);
+    for some in Vec::from_iter(placed.iter().enumerate().map(report)).chunks(50) {
+        let (node, reports) = (Node::example("n1").spec, some.to_vec());
+        played.apply(Command::ReportAllocs { node: node.name, agent_id: node.agent_id, reports });
+    }
     assert_eq!([0, 1].map(|at| played.state.alloc(placed[at]).is_some()), [true, false]);
 }

@@ -56,7 +56,8 @@ fn an_applied_commit_starts_one_run_with_its_own_workflow() {
     }
     sync(played, "refused", None, SyncState::Failed);
     played.start("ci", &[]).unwrap();
-    assert_eq!(commits(played, "ci"), ["c1", "c2", "c2"]);
+    // No run has succeeded, so each return to a commit starts one.
+    assert_eq!(commits(played, "ci"), ["c1", "c2", "c1", "c2", "c2"]);
     assert_eq!(["ci.1", "ci.2"].map(|id| played.run(id).label(0, 0)), ["it", "new"]);
 }
 

@@ -10,8 +10,7 @@ use crate::state::{Placement, Placements};
 /// An answer stands in for tests.
 const CI: &str = "{ job: ci, trigger: { push: one }, steps: { test: { gate: approve }, \
                   it: { needs: test, job: a, set: { image: 'a:${{ trigger.commit }}' } } } }";
-const MIGRATE: &str =
-    "{ job: migrate, image: x, restart: { attempts: 0 }, reschedule: { attempts: 0 } }";
+const MIGRATE: &str = "{ job: migrate, image: x, retries: 0 }";
 const IDLE: &str = "{ job: a, image: x, replicas: 0 }";
 
 fn fixture() -> Fixture {
@@ -212,4 +211,83 @@ fn a_failed_batch_job_fails_the_sync_also_when_it_has_expired() {
     assert!(f.has_failed() && !f.settle());
     f.push("3", &[IDLE, &MIGRATE.replace("image: x", "image: z")]);
     assert!(!f.has_failed());
+}
+
+#[test]
+fn a_stopped_batch_job_fails_the_sync() {
+    let mut f = fixture();
+    f.push("1", &[IDLE, MIGRATE]);
+    f.start_migration();
+    f.apply(Command::StopJob { job: "migrate".parse().unwrap(), purge: false }).unwrap();
+    assert!(f.has_failed() && f.failures_reported() == 1);
+}
+
+#[test]
+fn a_soaked_commit_that_is_taken_back_before_it_is_applied_is_given_up() {
+    for is_rollback in [true, false] {
+        let mut f = fixture();
+        f.release("1", "ci.1", true);
+        f.release("2", "ci.2", true);
+        f.now = f.now + Millis(20);
+        if is_rollback {
+            f.roll_back().unwrap();
+        }
+        f.push(if is_rollback { "2" } else { "1" }, &[IDLE, CI]);
+        let promoted = |current: Option<&str>| {
+            let spec = SourceSpec { soak: Millis(10), ..SourceSpec::default() }.into();
+            let current = current.map(|id| f.record(id.into()).commit);
+            let source = Source { spec, current, head: Some("2".into()), ..Source::default() };
+            soaked_commit(&f.state, &source, &f.id, f.now).ok().flatten()
+        };
+        let found = [None, Some("0"), Some("1"), Some("2")].map(promoted);
+        assert_eq!(found.each_ref().map(Option::as_deref), [None, Some("0"), Some("1"), Some("2")]);
+    }
+}
+
+#[test]
+fn what_an_earlier_run_deploys_over_a_release_is_drift() {
+    let ci = CI.replace("trigger: { push: one }", "trigger: { push: one, overlap: allow }");
+    let mut f = fixture();
+    f.push("1", &[IDLE, &ci]);
+    f.push("2", &[IDLE, &ci]);
+    f.answer("ci.2", true);
+    assert!(f.settle());
+    f.answer("ci.1", true);
+    assert!(!f.settle() && f.image() == "a:1");
+    f.push("2", &[IDLE, &ci]);
+    assert!(f.settle() && f.image() == "a:2");
+}
+
+#[test]
+fn an_approval_that_was_skipped_fails_the_release() {
+    let mut f = fixture();
+    f.push("1", &[IDLE, &CI.replace("gate: approve", "gate: approve, timeout: 1s, else: skip")]);
+    f.now = f.now + Millis::from_secs(2);
+    f.apply(Command::ChangeRuns(Box::new(RunChange::Timers { up_to: f.now }))).unwrap();
+    assert!(!f.settle() && f.has_failed());
+}
+
+#[test]
+fn a_return_waits_for_the_migration_of_the_pipeline_that_it_cancels() {
+    let ci = "{ job: ci, trigger: { push: one }, steps: { it: { job: migrate } } }";
+    let mut f = fixture();
+    f.push("1", &[IDLE, MIGRATE]);
+    f.push("2", &[IDLE, MIGRATE, ci]);
+    f.start_migration();
+    assert_eq!(f.push("1", &[IDLE, MIGRATE, ci]), "waits");
+    f.report(AllocStatus::Complete);
+    f.push("1", &[IDLE, MIGRATE, ci]);
+    assert_eq!(f.source().synced(), Some("1"));
+}
+
+#[test]
+fn a_new_leader_restarts_a_soak_that_another_source_waits_for() {
+    let mut f = fixture();
+    f.release("1", "ci.1", true);
+    assert_eq!(soak_restart(&f.state, &f.id), None);
+    let other = SourceId { name: "production".parse().unwrap(), ..f.id.clone() };
+    let spec = SourceSpec { after: Some(f.id.clone()), ..SourceSpec::default() };
+    f.apply(SourceAction::Put(spec.into()).on(&other)).unwrap();
+    f.step(soak_restart(&f.state, &f.id).unwrap()).unwrap();
+    assert_eq!(f.soaked(0), None);
 }

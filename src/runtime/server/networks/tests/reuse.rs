@@ -138,6 +138,22 @@ fn a_lost_node_has_no_tunnel_until_it_knows_the_freed_addresses() {
     assert_eq!(cluster.peers(2), ["n1"]);
 }
 
+#[test]
+fn a_node_that_leaves_a_network_before_it_has_a_key_is_waited_for() {
+    use Step::{Deliver, EndOldest, NewLeader, Reconnect, Run};
+    let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight: BTreeMap::new() };
+    lagging.cluster.streams.clear();
+    lagging.take(2, Run(SHOP));
+    for step in [Run(SHOP), NewLeader, Run(OTHER), Reconnect, EndOldest, Deliver] {
+        lagging.take(1, step);
+    }
+    for step in [Reconnect, Deliver, Deliver] {
+        lagging.take(2, step);
+    }
+    assert!(lagging.cluster.state.tunnel(&name(1)).is_some());
+    assert_eq!(lagging.cluster.leases(1), Some(2));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
