@@ -134,7 +134,8 @@ fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
 #[test]
 fn a_variable_that_a_completed_batch_job_reads_gets_a_warning() {
     let shop = Fixture::new(Cluster::single("process"));
-    let job = "job: migrate\nretries: 0\nenv: { TO: { var: release } }\ncommand: [/bin/true]\n";
+    let job =
+        "job: migrate\nretries: 0\nenvironment: { TO: { var: release } }\ncommand: [/bin/true]\n";
     let values = |release: u8| format!("variables: {{ release: r{release} }}\n");
     let first = shop.git.commit("One", &[("migrate.yaml", job), ("values.yaml", &values(1))]);
     shop.put("shop", "");

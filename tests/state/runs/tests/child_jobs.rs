@@ -216,7 +216,7 @@ fn a_failed_attempt_outlasts_those_that_have_succeeded() {
     let matrix = format!("allow_failure: true, matrix: {{ i: '${{{{ {cells} }}}}' }}");
     let mut played = Played::new(&format!("job: a\nsteps: {{ it: {{ command: x, {matrix} }} }}"));
     played.start("a", &[]).unwrap();
-    let placed = played.place();
+    let mut placed = Vec::new();
     let report = |(at, id): (usize, &AllocId)| AllocReport {
         id: *id,
         generation: u64::MAX,
@@ -227,9 +227,12 @@ fn a_failed_attempt_outlasts_those_that_have_succeeded() {
         message: String::new(),
         kind: None,
     };
-    assert_eq!(placed.len(), cells);
-    for some in Vec::from_iter(placed.iter().enumerate().map(report)).chunks(50) {
-        let (node, reports) = (Node::example("n1").spec, some.to_vec());
+    while placed.len() < cells {
+        let before = placed.len();
+        placed.extend(played.place());
+        assert!(placed.len() > before);
+        let node = Node::example("n1").spec;
+        let reports = placed.iter().enumerate().skip(before).map(report).collect();
         played.apply(Command::ReportAllocs { node: node.name, agent_id: node.agent_id, reports });
     }
     assert_eq!([0, 1].map(|at| played.state.alloc(placed[at]).is_some()), [true, false]);

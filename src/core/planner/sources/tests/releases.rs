@@ -103,10 +103,15 @@ fn a_commit_whose_pipeline_has_failed_is_neither_promoted_nor_the_target_of_a_ro
     f.push("3", &[IDLE, CI]);
     assert_eq!((f.source().synced(), f.image()), (Some("1"), "a:1"));
     assert!(f.settle() && f.state.runs().all().count() == 3);
-    assert!(f.roll_back().unwrap_err().message.contains("name one with --to"));
+    assert!(f.roll_back().unwrap_err().message.contains("has no earlier commit"));
     // The next change of the file keeps what was brought back.
     f.push("4", &[&IDLE.replace("replicas: 0", "replicas: 0, priority: 7"), CI]);
     assert_eq!(f.image(), "a:1");
+
+    let mut f = fixture();
+    f.release("1", "ci.1", false);
+    f.release("2", "ci.2", true);
+    assert!(f.roll_back().unwrap_err().message.contains("name one with --to"));
 }
 
 #[test]
