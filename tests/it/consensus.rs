@@ -436,10 +436,10 @@ async fn large_requests_are_finished_by_later_entries_also_under_another_leader(
     let requests = (0..2).flat_map(|i| [start_run("large"), put(&format!("k{i}"), "x")]);
     let done = within(servers[1].consensus.propose_many(requests.collect())).await;
     let done: Vec<_> = done.into_iter().map(|done| done.unwrap().reply).collect();
-    assert_eq!(
-        [&done[0], &done[2]],
-        [&Reply::Run { number: Some(1) }, &Reply::Run { number: Some(2) }]
-    );
+    // In either order.
+    for number in [1, 2] {
+        assert!([&done[0], &done[2]].contains(&&Reply::Run { number: Some(number) }), "{done:?}");
+    }
     assert_eq!(servers[1].get("k1").await.as_deref(), Some("x"));
     eventually("all cells are there", async || cells(&servers[1]) == 40_000).await;
     // The leader fails after the first entry of another one.
