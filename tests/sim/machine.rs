@@ -313,7 +313,12 @@ impl Runtime for SimEngine {
     }
 
     /// A name stands for another image each time.
-    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> RuntimeFuture<'a, Option<Image>> {
+    fn image<'a>(
+        &'a self,
+        task: &'a TaskSpec,
+        reference: &'a str,
+    ) -> RuntimeFuture<'a, Option<Image>> {
+        let name = task.image().map_or("", |(name, _)| name);
         Box::pin(async move {
             sleep(up_to(50)).await;
             let id = if reference == name {
