@@ -65,6 +65,7 @@ pub mod run;
 pub mod schedule;
 pub mod secret;
 pub mod server;
+pub mod share;
 pub mod small_map;
 pub mod source;
 pub mod sparse;

@@ -13,6 +13,7 @@ use crate::model::node::Node;
 use crate::model::project::Project;
 use crate::model::quota::QuotaUsage;
 use crate::model::resources::Resources;
+use crate::model::share::SharedLimit;
 use crate::model::time::Timestamp;
 use crate::state::format::SECOND;
 use crate::state::{Job, State};
@@ -144,6 +145,11 @@ impl State {
     /// Projects, and their usage.
     pub fn projects(&self) -> &ProjectTable {
         &self.projects
+    }
+
+    /// A limit of the cluster of which the projects use `used` together.
+    pub fn shared_limit(&self, max: u64, used: u64) -> SharedLimit {
+        SharedLimit { max, used, projects: self.projects.all().len() as u64 }
     }
 
     /// The jobs of a project, by name.

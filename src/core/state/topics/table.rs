@@ -10,6 +10,7 @@ use crate::limits::{CLUSTER_TOPIC_BYTES_MAX, PROJECT_TOPIC_BYTES_DEFAULT};
 use crate::model::name::ProjectName;
 use crate::model::quota::Measure;
 use crate::model::resources::ByteSize;
+use crate::model::share::SharedLimit;
 use crate::model::subject;
 use crate::model::topic::{
     SubscriptionId, TopicError, TopicErrorKind, TopicId, TopicRight, TopicSpec,
@@ -174,6 +175,11 @@ impl TopicTable {
 impl State {
     pub fn topics(&self) -> &TopicTable {
         &self.topics
+    }
+
+    /// The cluster's limit for the bytes of messages.
+    pub fn message_limit(&self) -> SharedLimit {
+        self.shared_limit(CLUSTER_TOPIC_BYTES_MAX, self.topics.used)
     }
 
     /// The bytes that a project's topics may use.

@@ -1,0 +1,32 @@
+//! Limits of the whole cluster, of which each project has a share.
+//!
+//! Any project may use the first four fifths of such a limit. The last fifth is divided evenly
+//! among the projects and one more, for a project that is yet to be created. So one project can't
+//! take what another needs, and an idle project takes nothing from a busy one.
+
+/// A limit of the whole cluster, and how much of it is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SharedLimit {
+    pub max: u64,
+    /// By all projects together.
+    pub used: u64,
+    pub projects: u64,
+}
+
+impl SharedLimit {
+    /// The use from which projects are held to their share.
+    pub fn nearly_full(self) -> u64 {
+        self.max - self.max / 5
+    }
+
+    /// What each project may use, whatever the others do.
+    pub fn share(self) -> u64 {
+        (self.max / 5 / (self.projects + 1)).max(1)
+    }
+
+    /// What a project may add that uses `own` already.
+    pub fn free(self, own: u64) -> u64 {
+        let common = self.nearly_full().saturating_sub(self.used);
+        common.max(self.share().saturating_sub(own)).min(self.max.saturating_sub(self.used))
+    }
+}
