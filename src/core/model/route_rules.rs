@@ -12,6 +12,7 @@ use super::agent::DOMAIN;
 use super::expose::HostPattern;
 use super::name::JobId;
 use super::secret::SecretName;
+use super::sparse::is_default;
 use super::time::Millis;
 use crate::limits::EXPOSED_NUMBER_MAX;
 
@@ -63,10 +64,6 @@ pub struct RouteRules {
     pub access_log: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub without_acme: bool,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 impl RouteRules {

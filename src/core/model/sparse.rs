@@ -86,6 +86,11 @@ impl<'de, T: StaticDefault + Deserialize<'de>> Deserialize<'de> for Sparse<T> {
     }
 }
 
+/// For `skip_serializing_if`: older formats have no field that was added later.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,13 +11,17 @@ use serde::{Deserialize, Serialize};
 use super::access::{UnknownValueError, words};
 use super::name::ProjectName;
 use super::resources::ByteSize;
+use super::sparse::is_default;
 use super::subject;
 use super::time::{Millis, Timestamp};
 use crate::limits::{
-    CLUSTER_TOPIC_BYTES_MAX, NAME_CHARS_MAX, TOPIC_DURATION_MS_MAX, TOPIC_HEADERS_MAX,
-    TOPIC_MESSAGE_BYTES_MAX, TOPIC_MESSAGE_OVERHEAD_BYTES, TOPIC_METADATA_BYTES_MAX,
-    TOPIC_SUBJECTS_MAX, TOPIC_TEXT_BYTES_MAX,
+    CLUSTER_TOPIC_BYTES_MAX, FORMAT_3_TOPIC_BYTES_MAX, NAME_CHARS_MAX, TOPIC_DURATION_MS_MAX,
+    TOPIC_HEADERS_MAX, TOPIC_MESSAGE_BYTES_MAX, TOPIC_MESSAGE_OVERHEAD_BYTES,
+    TOPIC_METADATA_BYTES_MAX, TOPIC_SUBJECTS_MAX, TOPIC_TEXT_BYTES_MAX,
 };
+
+/// A key of the metadata: the topic was created without a size, and has that of format 3 instead.
+pub const UNLIMITED: &str = "_nats.unlimited";
 
 /// Why an operation on a topic has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -178,6 +182,8 @@ words! {
         Limits = "limits",
         /// A message is removed when all its subscriptions, at least one, have acknowledged it.
         WorkQueue = "work-queue",
+        /// A message is stored only while a subscription needs it.
+        Interest = "interest",
     }
 }
 
@@ -199,6 +205,11 @@ pub struct TopicSpec {
     pub duplicate_window: Millis,
     /// Stored for clients.
     pub metadata: BTreeMap<String, String>,
+    /// Beyond it, the oldest message of a subject is dropped, whatever `on_full` says.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_per_subject: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_subscriptions: Option<u64>,
 }
 
 impl TopicSpec {
@@ -214,7 +225,21 @@ impl TopicSpec {
             retention: TopicRetention::Limits,
             duplicate_window: Millis::from_secs(120),
             metadata: BTreeMap::new(),
+            max_per_subject: None,
+            max_subscriptions: None,
         }
+    }
+
+    /// Whether only quotas limit its bytes.
+    pub fn is_unlimited(&self) -> bool {
+        self.size == FORMAT_3_TOPIC_BYTES_MAX && self.metadata.contains_key(UNLIMITED)
+    }
+
+    /// Whether it has a setting that format 3 lacks.
+    pub fn needs_format_4(&self) -> bool {
+        self.retention == TopicRetention::Interest
+            || self.max_per_subject.or(self.max_subscriptions).is_some()
+            || self.size > FORMAT_3_TOPIC_BYTES_MAX
     }
 
     /// Whether a subject, or all of a pattern, belongs to the topic.
@@ -252,7 +277,7 @@ pub enum StartAt {
     Sequence(u64),
 }
 
-/// The settings of a subscription. `filters`, `start` and `auto_ack` can't be changed.
+/// The settings of a subscription. `start`, `auto_ack` and `ack_all` can't be changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriptionSpec {
     /// Patterns of subjects; empty: all.
@@ -272,6 +297,14 @@ pub struct SubscriptionSpec {
     pub idle_timeout: Option<Millis>,
     /// Stored for clients.
     pub metadata: BTreeMap<String, String>,
+    /// An acknowledgement also counts for all earlier messages that were delivered.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ack_all: bool,
+    /// It follows the rules of nats-server: a message that waits for a retry counts for
+    /// `max_ack_pending`, retries come first, the receipt of any delivery is valid, `filters` can be
+    /// changed, and it has its part of a work queue to itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_jetstream: bool,
 }
 
 impl Default for SubscriptionSpec {
@@ -286,6 +319,8 @@ impl Default for SubscriptionSpec {
             max_ack_pending: 1000,
             idle_timeout: None,
             metadata: BTreeMap::new(),
+            ack_all: false,
+            is_jetstream: false,
         }
     }
 }
@@ -294,6 +329,12 @@ impl SubscriptionSpec {
     /// Whether a subject passes the filters.
     pub fn accepts(&self, subject: &str) -> bool {
         self.filters.is_empty() || self.filters.iter().any(|one| subject::matches(one, subject))
+    }
+
+    /// Whether some subject passes the filters of both.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let is_shared = |own: &String| other.filters.iter().any(|one| subject::overlap(own, one));
+        self.filters.is_empty() || other.filters.is_empty() || self.filters.iter().any(is_shared)
     }
 
     /// The time for acknowledging a message's delivery with this number, from 1.
@@ -401,6 +442,16 @@ pub struct StoredMessage {
     /// The project that published it.
     pub from: ProjectName,
     pub content: Message,
+}
+
+/// The messages that a topic has not stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusals {
+    pub count: u64,
+    /// The time of the last one, with its publisher and the reason.
+    pub at: Timestamp,
+    pub by: ProjectName,
+    pub reason: String,
 }
 
 /// The confirmation of a publish.

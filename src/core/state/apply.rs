@@ -345,7 +345,11 @@ impl ApplyContext<'_> {
             }
             Command::RestoreChunk { offset, bytes } => self.restore_chunk(*offset, bytes),
             Command::RestoreCommit { length, checksum, keep_zk } => {
-                self.restore_commit(*length, *checksum, *keep_zk)
+                let options = crate::RestoreOptions { keep_zk: *keep_zk, ..Default::default() };
+                self.restore_commit((*length, *checksum), &options)
+            }
+            Command::Restore { length, checksum, options } => {
+                self.restore_commit((*length, *checksum), options)
             }
             Command::PromoteDeployment { deployment } => self.promote_deployment(*deployment),
             Command::PauseDeployment { deployment, paused } => {

@@ -393,6 +393,8 @@ pub enum Command {
         /// None: it is over.
         fault: Option<String>,
     },
+    /// Like `RestoreCommit`, with the options that older formats lack.
+    Restore { length: u64, checksum: u64, options: super::RestoreOptions },
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -454,7 +456,7 @@ impl Command {
             Self::PutVariable { .. } => "put_variable",
             Self::DeleteVariable { .. } => "delete_variable",
             Self::RestoreChunk { .. } => "restore_chunk",
-            Self::RestoreCommit { .. } => "restore_commit",
+            Self::RestoreCommit { .. } | Self::Restore { .. } => "restore_commit",
             Self::RetireServer { .. } => "retire_server",
             Self::PromoteDeployment { .. } => "promote_deployment",
             Self::PauseDeployment { .. } => "pause_deployment",

@@ -35,7 +35,7 @@ impl State {
             Command::Zk(batch) => rows(batch.requests.len(), 3 * ROW),
             // Nothing follows them in the same entry.
             Command::RestoreCommit { .. } | Command::ImportZk { .. } => ENTRY_WORK_MAX,
-            Command::SetTime { .. } => ENTRY_WORK_MAX,
+            Command::Restore { .. } | Command::SetTime { .. } => ENTRY_WORK_MAX,
             Command::ChangeProject { change, .. } => {
                 work::of(change) + rows(self.nodes.len(), SCAN)
             }

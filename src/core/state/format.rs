@@ -45,6 +45,8 @@ pub const SECOND: u32 = 2;
 pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
+/// Topics: quotas of the project that acts, the cluster's limit, refused messages, JetStream's rules.
+/// Restores that keep topics, the progress of schedules, and spending.
 /// Releases of sources with their runs and deployed values, syncs that wait, and revoked makers.
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
 /// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
@@ -137,7 +139,7 @@ impl Command {
             Self::ReportAllocs { reports, .. } if reports.iter().any(AllocReport::needs_format_4) => {
                 FOURTH
             }
-            Self::SetNodeFault { .. } => FOURTH,
+            Self::SetNodeFault { .. } | Self::Restore { .. } => FOURTH,
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
             Self::RecordBackup => THIRD,

@@ -84,6 +84,7 @@ pub use self::placement_rules::AvoidedNodes;
 pub use self::query::NodeUse;
 pub use self::rejected::{Rejected, RejectedCode};
 pub use self::replies::Reply;
+pub use self::restore::RestoreOptions;
 pub use self::time::TimeSet;
 
 /// Passes the list of all [tables](table::Table) to a macro, in the order of a snapshot: the field

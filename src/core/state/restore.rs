@@ -7,13 +7,30 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use imbl::Vector;
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::backlog::FollowUp;
+use super::format::FOURTH;
 use super::table::Table;
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, snapshot};
 use crate::limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::access::KeyId;
+use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
+
+/// What a restore replaces.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreOptions {
+    /// Only this project of the snapshot.
+    pub project: Option<ProjectName>,
+    /// Leave ZooKeeper's tree, sessions and imports as they are.
+    pub keep_zk: bool,
+    /// Also if keys of the snapshot are missing.
+    pub without_keys: bool,
+    /// Also the topics that exist, as always below format 4.
+    pub replace_topics: bool,
+}
 
 /// The chunks received so far.
 #[derive(Debug, Clone, Default)]
@@ -115,17 +132,22 @@ impl ApplyContext<'_> {
             .or_else(|error| invalid(format!("the snapshot can't be read: {error}")))
     }
 
+    /// Restores the snapshot with this length and checksum.
     pub(super) fn restore_commit(
         &mut self,
-        length: u64,
-        checksum: u64,
-        keep_zk: bool,
+        upload: (u64, u64),
+        options: &RestoreOptions,
     ) -> Result<Reply, Rejected> {
-        self.with_uploaded((length, checksum), |all, saved| all.restore_with_keys(saved, keep_zk))
+        self.with_uploaded(upload, |all, saved| {
+            if !options.without_keys && options.project.is_none() {
+                all.check_restored_keys(&saved)?;
+            }
+            all.restore(saved, options)
+        })
     }
 
-    /// Like [`Self::restore`], unless the servers lack a key that seals something in it.
-    fn restore_with_keys(&mut self, restored: State, keep_zk: bool) -> Result<Reply, Rejected> {
+    /// Refuses a snapshot if the servers lack a key that seals something in it.
+    fn check_restored_keys(&self, restored: &State) -> Result<(), Rejected> {
         let secure = self.state.access.signer().is_some() && restored.only_project.is_none();
         let needed = restored.tables().map(Table::needed_keys);
         let missing = needed.into_iter().flatten().find(|id| !self.state.has_key(id));
@@ -137,24 +159,26 @@ impl ApplyContext<'_> {
                  --without-keyring"
             ));
         }
-        self.restore(restored, keep_zk)
+        Ok(())
     }
 
-    /// Replaces the state, or the only project of the snapshot.
-    pub(super) fn restore(
+    /// Replaces the state, or one project.
+    fn restore(
         &mut self,
         mut restored: State,
-        keep_zk: bool,
+        options: &RestoreOptions,
     ) -> Result<Reply, Rejected> {
         // It was saved while cluster time was ahead, and its deadlines would not pass until then.
         if self.state.is_bounded() && restored.last.at > self.stamp.at {
             restored.shift_times(self.stamp.at.ahead_of(restored.last.at));
         }
-        if let Some(project) = &restored.only_project {
-            return self.restore_project(project, &restored).map(|()| Reply::Done);
+        if let Some(project) = options.project.as_ref().or(restored.only_project()) {
+            return self
+                .restore_project(project, &restored, options.replace_topics)
+                .map(|()| Reply::Done);
         }
         let now: &State = self.state;
-        if keep_zk {
+        if options.keep_zk {
             restored.keep_zk_of(now);
         } else if now.is_format_2() {
             restored.zk.take_over_from(&now.zk);
@@ -183,6 +207,15 @@ impl ApplyContext<'_> {
         restored.retired_servers = now.retired_servers.clone();
         restored.projects.users = restored.projects.users.max(now.projects.users);
         restored.ensure_projects();
+        if now.format() >= FOURTH {
+            restored.merge_topics(now, options.replace_topics);
+        }
+        if now.format() >= FOURTH && !other {
+            restored.runs.keep_progress(&now.runs);
+            for project in restored.projects.all() {
+                restored.budgets.keep_spending(&now.budgets, &project.name);
+            }
+        }
         for (id, _) in restored.secrets.clone().all() {
             restored.ensure_project(&id.project, self.stamp.at);
         }
@@ -204,16 +237,28 @@ impl ApplyContext<'_> {
         self.begin_separation();
         self.keep_all_auth_jobs(saved_format);
         self.sync_receivers();
+        // Restored triggers subscribe, and take what is waiting.
+        for topic in self.state.topics.clone().all().filter(|_| before.format() >= FOURTH) {
+            self.defer(FollowUp::Topic(topic.id.clone()));
+        }
         self.emit(Event::Restored);
         Ok(Reply::Done)
     }
 }
 
 impl State {
-    /// Whether the snapshot that is being uploaded is that of one project. Reads all of it.
-    pub fn is_project_staged(&self) -> bool {
+    /// The state that restoring `saved` would give, whatever keys it needs.
+    pub fn after_restore(&self, saved: &Self, options: &RestoreOptions) -> Result<Self, Rejected> {
+        let mut after = self.clone();
+        let mut context = ApplyContext::new(&mut after, self.last);
+        context.restore(saved.clone(), options)?;
+        context.follow_up();
+        Ok(after)
+    }
+
+    /// The snapshot that was uploaded, if it is complete. Reads all of it.
+    pub fn staged(&self) -> Option<Self> {
         let mut pieces = StagedReader { next: self.staging.chunks.iter(), rest: &[] };
-        snapshot::read_up_to(&mut pieces, self.format())
-            .is_ok_and(|saved| saved.only_project.is_some())
+        snapshot::read_up_to(&mut pieces, self.format()).ok()
     }
 }

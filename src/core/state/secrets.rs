@@ -296,7 +296,12 @@ impl ApplyContext<'_> {
                 Ok(Reply::Done)
             }
             SecretChange::RestoreWithoutKeys { length, checksum, keep_zk } => {
-                self.with_uploaded((*length, *checksum), |all, saved| all.restore(saved, *keep_zk))
+                let options = crate::RestoreOptions {
+                    keep_zk: *keep_zk,
+                    without_keys: true,
+                    ..Default::default()
+                };
+                self.restore_commit((*length, *checksum), &options)
             }
         }
     }

@@ -66,7 +66,7 @@ pub fn restore_project(
     name: &ProjectName,
     saved: &State,
 ) -> Result<(), Rejected> {
-    ApplyContext::new(state, stamp).restore_project(name, saved).map(drop)
+    ApplyContext::new(state, stamp).restore_project(name, saved, false).map(drop)
 }
 
 /// Calls `Table::merge_current` of each table.

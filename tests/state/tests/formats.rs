@@ -150,6 +150,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         .into_iter()
         .chain(others)
         .chain(super::networks::later_changes(1, 2))
+        .chain(super::topics::later_changes())
         .chain(super::sources::later_changes(2))
         .collect()
 }

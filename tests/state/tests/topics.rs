@@ -1,13 +1,16 @@
 //! Topics: order, redelivery, limits, grants, snapshots and bounded work. Each command takes a
 //! second.
 
+mod quotas;
+mod retention;
+
 use std::sync::Arc;
 
 use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, run};
-use crate::format::THIRD;
+use crate::format::{FOURTH, THIRD};
 use crate::limits::REQUEST_WORK_MAX;
 use crate::model::name::ProjectName;
 use crate::model::project::SettingsPatch;
@@ -72,11 +75,32 @@ pub(super) fn once() -> SubscriptionSpec {
     SubscriptionSpec { max_deliver: Some(1), max_ack_pending: 1, ..SubscriptionSpec::default() }
 }
 
+fn jetstream() -> SubscriptionSpec {
+    SubscriptionSpec { is_jetstream: true, ..SubscriptionSpec::default() }
+}
+
+fn discard() -> Command {
+    TopicChange::Discard { topic: topic(), subscription: worker("shop") }.into()
+}
+
+/// Those of format 4.
+pub(super) fn later_changes() -> Vec<Command> {
+    vec![
+        put(TopicSpec { retention: TopicRetention::Interest, ..plain() }),
+        put(TopicSpec { max_per_subject: Some(2), max_subscriptions: Some(1), ..plain() }),
+        subscribe("shop", SubscriptionSpec { ack_all: true, ..jetstream() }),
+        batch("shop", vec![TopicOp::Refuse { count: 2, reason: "too large".to_owned() }]),
+        discard(),
+        TopicChange::SetLimit { bytes: 1 << 20 }.into(),
+        Command::Restore { length: 1, checksum: 2, options: Default::default() },
+    ]
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     let publish = |message: Message| TopicOp::Publish(Arc::new(message));
     let later = Message { id: Some("i".into()), delay: Some(Millis(2000)), ..keyed("b") };
     let receipt = Receipt { seq: 1, delivery: 1, at: Timestamp(1) };
-    proptest::sample::select(vec![
+    let changes = vec![
         put(plain()),
         put(TopicSpec { max_messages: Some(2), on_full: OnFull::DropOldest, ..plain() }),
         subscribe("shop", SubscriptionSpec { ack_wait: Millis(1), ..once() }),
@@ -87,15 +111,20 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         purge(),
         maintain(),
         TopicChange::Remove { topic: topic() }.into(),
-    ])
+    ];
+    proptest::sample::select([changes, later_changes()].concat())
 }
 
 struct Shop(State);
 
 impl Shop {
     fn new(spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
+        Self::in_format(THIRD, spec, subscription)
+    }
+
+    fn in_format(format: u32, spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
         let mut shop = Self(State::default());
-        shop.apply(Command::RaiseFormat { format: THIRD });
+        shop.apply(Command::RaiseFormat { format });
         shop.apply(put(spec));
         shop.apply(subscribe("shop", subscription));
         shop
@@ -145,6 +174,19 @@ impl Shop {
         self.0.topics().subscription(&topic(), &worker("shop")).unwrap().1
     }
 
+    fn topic(&self) -> &crate::topics::Topic {
+        self.0.topics().get(&topic()).unwrap()
+    }
+
+    /// Continues from a snapshot, which has to give the same accounts.
+    fn reload(&mut self) {
+        let used =
+            |state: &State| ["shop", "billing"].map(|one| state.topics().used_by(&project(one)));
+        let read = snapshot::read(&mut bytes_of(&self.0).as_slice()).unwrap();
+        assert_eq!((read.checksum(), used(&read)), (self.0.checksum(), used(&self.0)));
+        self.0 = read;
+    }
+
     fn grant_billing(&mut self) {
         testing::ensure_project(&mut self.0, &project("billing"), Timestamp(1));
         let rights = [TopicRight::Subscribe].into();
@@ -192,7 +234,7 @@ fn a_delayed_message_does_not_hold_up_an_earlier_one_of_its_key() {
     let mut set = shop.0.clone();
     testing::shift_times(&mut set, 3_600_000);
     assert_eq!(
-        set.topics().get(&topic()).unwrap().maintenance_in(set.stamp().at),
+        set.topic_maintenance_in(set.topics().get(&topic()).unwrap(), set.stamp().at),
         Some(Millis(6000))
     );
     shop.wait(6);

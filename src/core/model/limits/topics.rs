@@ -3,11 +3,17 @@
 // --- Topics ---
 
 /// Topics of one cluster.
-pub const TOPICS_MAX: usize = 1000;
+pub const TOPICS_MAX: usize = 1250;
+/// The same below format 4. Internal.
+pub const FORMAT_3_TOPICS_MAX: usize = 1000;
 /// Topics of one project.
 pub const PROJECT_TOPICS_MAX: usize = 100;
-/// Bytes in all topics of a cluster.
-pub const CLUSTER_TOPIC_BYTES_MAX: u64 = 1 << 30;
+/// Bytes in all topics of a cluster without `orch topic limit SIZE`.
+pub const CLUSTER_TOPIC_BYTES_DEFAULT: u64 = 1280 << 20;
+/// Bytes of `orch topic limit`, and of a topic's `--size`.
+pub const CLUSTER_TOPIC_BYTES_MAX: u64 = 8 << 30;
+/// Bytes in all topics below format 4. Internal.
+pub const FORMAT_3_TOPIC_BYTES_MAX: u64 = 1 << 30;
 /// Bytes in the topics of a project without `--max messages=SIZE`.
 pub const PROJECT_TOPIC_BYTES_DEFAULT: u64 = 256 << 20;
 /// Bytes of a message's body and headers.
@@ -24,7 +30,8 @@ pub const TOPIC_TEXT_BYTES_MAX: usize = 256;
 pub const TOPIC_METADATA_BYTES_MAX: usize = 4 << 10;
 /// Subjects of a topic, filters of a subscription, and tokens in each; backoff steps.
 pub const TOPIC_SUBJECTS_MAX: usize = 16;
-/// Subscriptions of one topic. A project with a grant can have a quarter of them.
+/// Subscriptions of one topic. A project with a grant can have a quarter as many, and the owner
+/// always can.
 pub const TOPIC_SUBSCRIPTIONS_MAX: usize = 64;
 /// Projects with a grant for one topic.
 pub const TOPIC_GRANTS_MAX: usize = 100;

@@ -140,7 +140,7 @@ fn backlog(state: &State, id: &JobId, job: &Job) -> Option<u64> {
         // Not those of triggers.
         None => !one.id.name.contains('.'),
     });
-    let largest = own.map(|one| one.backlog().saturating_sub(one.delayed())).max();
+    let largest = own.map(|one| topic.backlog_of(one).saturating_sub(one.delayed())).max();
     // It takes a replica to create the subscription.
     Some(largest.unwrap_or(topic.count().min(1)))
 }

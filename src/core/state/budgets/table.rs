@@ -119,6 +119,21 @@ impl BudgetTable {
         (waits || !self.meters.is_empty()).then_some(due)
     }
 
+    /// In a snapshot that replaces `now`: what a project has spent stays spent.
+    pub(crate) fn keep_spending(&mut self, now: &Self, project: &ProjectName) {
+        self.days.extend(now.days.get(project).map(|days| (project.clone(), days.clone())));
+        for period in BudgetPeriod::ALL {
+            let id = AccountId::Project(project.clone(), period);
+            if let Some(current) = now.accounts.get(&id) {
+                let saved = self.accounts.entry(id).or_default();
+                *saved = Arc::new(Account {
+                    reserved: saved.reserved.clone(),
+                    ..Account::clone(current)
+                });
+            }
+        }
+    }
+
     pub(crate) fn put_meter(&mut self, id: AllocId, meter: Arc<Meter>) {
         if let Some(step) = &meter.unestimated {
             for account in &meter.accounts {

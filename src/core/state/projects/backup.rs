@@ -5,12 +5,10 @@
 use std::sync::Arc;
 
 use super::SpecOrigin;
-use crate::limits::CLUSTER_TOPIC_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::project::{Project, ProjectSettings, ProjectState};
 use crate::model::variable::Layer;
 use crate::state::apply::ApplyContext;
-use crate::state::backlog::FollowUp;
 use crate::state::event::ProjectEvent;
 use crate::state::{Job, Rejected, RejectedCode, State};
 
@@ -54,6 +52,7 @@ impl ApplyContext<'_> {
         &mut self,
         name: &ProjectName,
         saved: &State,
+        replaces_topics: bool,
     ) -> Result<(), Rejected> {
         let saved_format = saved.format();
         let mut saved = State { format: self.state.format, ..saved.clone() };
@@ -67,21 +66,7 @@ impl ApplyContext<'_> {
             let message = format!("the snapshot has no project {name}");
             return Err(Rejected::new(RejectedCode::NotFound, message));
         };
-        self.atomically(|change| change.replace(project, part, saved_format))
-    }
-
-    /// Also lets triggers subscribe again that are newer than the snapshot.
-    fn check_restored_topics(&mut self, name: &ProjectName) -> Result<(), Rejected> {
-        let topics = self.state.topics();
-        let restored: Vec<_> = topics.of(name).map(|topic| topic.id.clone()).collect();
-        if !restored.is_empty() && topics.used() > CLUSTER_TOPIC_BYTES_MAX {
-            let message = format!(
-                "the messages of project {name} exceed the cluster's limit; purge other topics first"
-            );
-            return Err(Rejected::new(RejectedCode::Conflict, message));
-        }
-        restored.into_iter().for_each(|topic| self.defer(FollowUp::Topic(topic)));
-        Ok(())
+        self.atomically(|change| change.replace(project, part, saved_format, replaces_topics))
     }
 
     fn replace(
@@ -89,6 +74,7 @@ impl ApplyContext<'_> {
         saved: &Project,
         part: &State,
         saved_format: u32,
+        replaces_topics: bool,
     ) -> Result<(), Rejected> {
         let (name, at) = (&saved.name, self.stamp.at);
         let known = self.state.projects.get(name).cloned();
@@ -104,10 +90,11 @@ impl ApplyContext<'_> {
         // Writable until its jobs are back.
         let state = ProjectState::Active;
         self.state.put_project(Project { settings, user, state, state_since: at, ..saved.clone() });
+        let topics = self.state.topics.clone();
         for table in self.state.tables_mut() {
             table.restore_project(name, part);
         }
-        self.check_restored_topics(name)?;
+        self.merge_project_topics(name, &topics, replaces_topics)?;
         self.restore_variables(&Layer::Project(name.clone()), &part.variables);
         for (id, job) in self.jobs_now(name) {
             match part.jobs.get(&id) {

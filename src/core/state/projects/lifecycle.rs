@@ -167,7 +167,7 @@ impl ApplyContext<'_> {
             ProjectChange::Delete { cascade } => self.delete(known?, *cascade),
             ProjectChange::Restore { length, checksum } => self
                 .with_uploaded((*length, *checksum), |change, saved| {
-                    change.restore_project(name, &saved)
+                    change.restore_project(name, &saved, false)
                 }),
             // Volumes outlive their project.
             ProjectChange::Name { name: owned, action } => self.change_name(name, owned, action),

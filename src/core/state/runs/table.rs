@@ -484,6 +484,19 @@ impl RunTable {
         change(Arc::make_mut(self.jobs.entry(job.clone()).or_default()));
     }
 
+    /// In a snapshot that replaces `now`: no scheduled time runs again, no run's number is used
+    /// twice, and no revoked secret of a webhook comes back.
+    pub(crate) fn keep_progress(&mut self, now: &Self) {
+        for job in self.jobs.clone().keys() {
+            let Some(current) = now.workflow_state(job) else { continue };
+            self.change_job(job, |saved| {
+                saved.last = saved.last.max(current.last);
+                saved.hook.clone_from(&current.hook);
+                saved.planned.clone_from(&current.planned);
+            });
+        }
+    }
+
     /// Copies the state of a workflow for a snapshot of one project.
     pub(crate) fn save_job(&mut self, job: &JobId, from: &Self) {
         if let Some(known) = from.workflow_state(job) {

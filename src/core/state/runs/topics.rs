@@ -57,6 +57,14 @@ impl State {
         })
     }
 
+    /// Whether a subscription was made for a trigger that this state does not have.
+    pub(crate) fn is_of_removed_trigger(&self, topic: &TopicId, id: &SubscriptionId) -> bool {
+        let name = id.name.strip_prefix("job.").and_then(|name| name.parse().ok());
+        name.is_some_and(|name| {
+            !self.trigger_topics(&JobId { project: id.project.clone(), name }).contains(topic)
+        })
+    }
+
     fn trigger_topics(&self, job: &JobId) -> &[TopicId] {
         self.runs.workflow_state(job).map(|of_job| of_job.topics.as_slice()).unwrap_or_default()
     }
@@ -149,7 +157,7 @@ impl ApplyContext<'_> {
             };
             let start = match known.spec.retention {
                 TopicRetention::WorkQueue => StartAt::First,
-                TopicRetention::Limits => StartAt::New,
+                TopicRetention::Limits | TopicRetention::Interest => StartAt::New,
             };
             let spec = Arc::new(SubscriptionSpec { start, ..SubscriptionSpec::default() });
             // `topic_problem` reports a refusal, and the topic's next change tries again.

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Topic;
+use super::quota::Allowance;
 use super::subscription::TopicTime;
 use super::table::{no_subscription, no_topic};
 use crate::backlog::FollowUp;
+use crate::format::FOURTH;
 use crate::limits::{TOPIC_BATCH_MAX, TOPIC_BATCH_WORK_MAX, TOPIC_PULL_BYTES_MAX, TOPIC_PULL_MAX};
 use crate::model::name::ProjectName;
 use crate::model::topic::{
@@ -29,6 +31,11 @@ pub enum TopicOp {
         max_bytes: Option<u64>,
     },
     Settle(Arc<str>, Receipt, Settlement),
+    /// Counts messages that did not reach the log.
+    Refuse {
+        count: u64,
+        reason: String,
+    },
 }
 
 /// The result of a successful [`TopicOp`].
@@ -92,6 +99,11 @@ impl ApplyContext<'_> {
                 self.settle_message(id, &named(subscription)?, *receipt, answer)?;
                 TopicOutcome::Settled
             }
+            TopicOp::Refuse { count, reason } => {
+                self.state.topics.authorize(by, id, TopicRight::Publish)?;
+                self.count_refusal(by, id, *count, reason);
+                TopicOutcome::Settled
+            }
         })
     }
 
@@ -115,17 +127,43 @@ impl ApplyContext<'_> {
     ) -> Result<PublishAck, TopicError> {
         let topic = self.state.topics.authorize(by, id, TopicRight::Publish)?;
         self.work.add(topic.message_work() + message.stored_bytes());
+        let allowance = self.state.allowance(by, topic);
+        let stored = self.add_message(by, id, message, &allowance);
+        // A condition that does not hold is what the publisher has asked for.
+        if let Err(error) = &stored
+            && !matches!(error.kind, TopicErrorKind::WrongSequence(_))
+        {
+            self.count_refusal(by, id, 1, &error.message);
+        }
+        stored
+    }
+
+    fn add_message(
+        &mut self,
+        by: &ProjectName,
+        id: &TopicId,
+        message: &Message,
+        allowance: &Allowance,
+    ) -> Result<PublishAck, TopicError> {
         message.check()?;
         self.state
             .check_writable(&id.project)
             .map_err(|why| TopicErrorKind::Denied.error(why.message))?;
-        let ((own, cluster), at) = (self.state.free_topic_bytes(&id.project, 100), self.stamp.at);
-        let publish = |topic: &mut Topic| topic.publish(by, message.clone(), own.min(cluster), at);
-        match self.state.topics.edit(id, publish).ok_or_else(|| no_topic(id))? {
-            Err(error) if error.kind == TopicErrorKind::Quota => {
-                Err(self.state.topic_quota_error(&id.project))
+        let (at, work) = (self.stamp.at, &self.work);
+        let publish = |topic: &mut Topic| topic.publish(by, message.clone(), allowance, at, work);
+        let stored = self.state.topics.edit(id, publish).ok_or_else(|| no_topic(id))?;
+        stored.map_err(|error| match self.state.topics.get(id) {
+            Some(topic) if error.kind == TopicErrorKind::Quota => {
+                self.state.topic_quota_error(by, topic)
             }
-            result => result,
+            _ => error,
+        })
+    }
+
+    fn count_refusal(&mut self, by: &ProjectName, id: &TopicId, count: u64, reason: &str) {
+        if self.state.format() >= FOURTH {
+            let at = self.stamp.at;
+            self.state.topics.edit(id, |topic| topic.refuse(by, count, reason, at));
         }
     }
 
@@ -160,7 +198,7 @@ impl ApplyContext<'_> {
         self.with_subscription(id, subscription, |topic, position, now, work| {
             let (mut leases, mut bytes) = (Vec::new(), 0);
             for _ in 0..count.min(TOPIC_PULL_MAX) {
-                let Some(message) = topic.peek(position) else { break };
+                let Some(message) = topic.peek(position, now, work) else { break };
                 bytes += message.content.payload_bytes() + message.content.subject.len() as u64;
                 if bytes > max_bytes && leases.is_empty() {
                     let text = format!("max_bytes: the next message has {bytes} bytes; raise it");

@@ -6,14 +6,17 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::maintenance::PurgeRange;
+use super::retention::SubjectIndex;
 use super::table::{no_subscription, no_topic};
 use super::{Subscription, Topic, TopicOp};
 use crate::backlog::FollowUp;
-use crate::format::THIRD;
+use crate::format::{FOURTH, THIRD};
 use crate::limits::{
-    PROJECT_TOPICS_MAX, TOPIC_ENTRY_BYTES, TOPIC_GRANTS_MAX, TOPIC_SUBSCRIPTIONS_MAX, TOPICS_MAX,
+    CLUSTER_TOPIC_BYTES_MAX, FORMAT_3_TOPICS_MAX, PROJECT_TOPICS_MAX, TOPIC_GRANTS_MAX,
+    TOPIC_SUBSCRIPTIONS_MAX, TOPICS_MAX,
 };
 use crate::model::name::ProjectName;
+use crate::model::resources::ByteSize;
 use crate::model::subject;
 use crate::model::topic::{
     StartAt, SubscriptionId, SubscriptionSpec, TopicError, TopicErrorKind, TopicId, TopicRetention,
@@ -21,9 +24,6 @@ use crate::model::topic::{
 };
 use crate::table::Change;
 use crate::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
-
-/// New subscriptions may exceed the quota this far, so that a full project can still be consumed.
-const SUBSCRIBE_QUOTA_PERCENT: u64 = 150;
 
 /// Whether a topic or subscription may, or has to, exist already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +92,53 @@ pub enum TopicChange {
     Maintain {
         topics: Vec<TopicId>,
     },
+    /// Removes all dead letters of a subscription; the reply has their number.
+    Discard {
+        topic: TopicId,
+        subscription: SubscriptionId,
+    },
+    /// Sets the cluster's limit for the bytes of messages.
+    SetLimit {
+        bytes: u64,
+    },
+}
+
+/// Why a topic can't have a subscription beside its others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SubscriptionConflict {
+    #[error("the topic has reached its max_consumers; remove one")]
+    TooMany,
+    #[error("the work queue has another consumer; share that one, or give each a filter")]
+    Unfiltered,
+    #[error(
+        "the work queue has another consumer of these subjects; share it, or use another filter"
+    )]
+    Overlap,
+}
+
+impl Topic {
+    /// Checks a subscription that is new or changed. `is_exclusive`: no other one may get its part
+    /// of a work queue.
+    pub fn check_subscription(
+        &self,
+        id: &SubscriptionId,
+        spec: &SubscriptionSpec,
+        is_exclusive: bool,
+    ) -> Result<(), SubscriptionConflict> {
+        let (old, count) = (self.subscription(id), self.subscriptions.len() as u64);
+        if old.is_none() && self.spec.max_subscriptions.is_some_and(|max| count >= max) {
+            return Err(SubscriptionConflict::TooMany);
+        }
+        let is_shared = is_exclusive
+            && self.spec.retention == TopicRetention::WorkQueue
+            && old.is_none_or(|old| old.spec.filters != spec.filters)
+            && self.subscriptions().any(|other| other.id != *id && other.spec.overlaps(spec));
+        match (is_shared, spec.filters.is_empty()) {
+            (false, _) => Ok(()),
+            (true, true) => Err(SubscriptionConflict::Unfiltered),
+            (true, false) => Err(SubscriptionConflict::Overlap),
+        }
+    }
 }
 
 impl From<TopicChange> for Command {
@@ -138,7 +185,17 @@ impl Change for TopicChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        let is_later = match self {
+            Self::Put { spec, .. } => spec.needs_format_4(),
+            Self::Subscribe { spec, .. } => spec.is_jetstream || spec.ack_all,
+            Self::Batch { groups, .. } => groups
+                .iter()
+                .flat_map(|(_, ops)| ops)
+                .any(|op| matches!(op, TopicOp::Refuse { .. })),
+            Self::Discard { .. } | Self::SetLimit { .. } => true,
+            _ => false,
+        };
+        if is_later { FOURTH } else { THIRD }
     }
 
     fn base_work(&self, _state: &State) -> u64 {
@@ -178,6 +235,15 @@ impl Change for TopicChange {
             Self::Redrive { topic, subscription, seq } => {
                 return context.redrive(topic, subscription, *seq);
             }
+            Self::Discard { topic, subscription } => return context.discard(topic, subscription),
+            Self::SetLimit { bytes } => {
+                if !(1 << 20..=CLUSTER_TOPIC_BYTES_MAX).contains(bytes) {
+                    let message =
+                        format!("size: must be 1Mi to {}", ByteSize(CLUSTER_TOPIC_BYTES_MAX));
+                    return Err(Rejected::new(RejectedCode::Invalid, message));
+                }
+                context.state.topics.limit = Some(*bytes);
+            }
             Self::Batch { by, groups } => return Ok(context.apply_topic_batch(by, groups)),
             Self::Maintain { topics } => {
                 for topic in topics.iter().take(TOPICS_MAX) {
@@ -194,7 +260,13 @@ impl ApplyContext<'_> {
     pub(crate) fn maintain_topic(&mut self, id: &TopicId) {
         let (at, work) = (self.stamp.at, &self.work);
         work.add(cost::JOB);
-        self.state.topics.edit(id, |topic| topic.maintain(at, work));
+        if self.state.format() >= FOURTH
+            && self.state.topics.get(id).is_some_and(|one| !one.is_format_4)
+        {
+            self.state.topics.edit(id, Topic::upgrade);
+        }
+        let full = self.state.topics.get(id).map(|topic| self.state.full_subscribers(topic));
+        self.state.topics.edit(id, |topic| topic.maintain(at, &full.unwrap_or_default(), work));
         if self.work.is_exceeded() {
             self.defer(FollowUp::Topic(id.clone()));
         }
@@ -231,17 +303,24 @@ impl ApplyContext<'_> {
             Ok(known) if known.spec.retention != spec.retention => {
                 return conflict(format!("retention: can't be changed; remove topic {id} first"));
             }
+            Ok(known) if known.spec.max_per_subject != spec.max_per_subject => {
+                Topic { spec: spec.clone(), indexed: 0, subjects: SubjectIndex::default(), ..known }
+            }
             Ok(known) => Topic { spec: spec.clone(), ..known },
             Err(error) if mode == PutMode::Update => return Err(error.into()),
             Err(_) => {
-                self.work.add_each(TOPICS_MAX, cost::SCAN);
-                check_count(topics.all().count(), TOPICS_MAX, "topics of the cluster")?;
-                check_count(
-                    topics.of(&id.project).count(),
-                    PROJECT_TOPICS_MAX,
-                    "topics of the project",
-                )?;
-                Topic::new(id.clone(), spec.clone(), self.stamp.at)
+                self.work.add_each(FORMAT_3_TOPICS_MAX, cost::SCAN);
+                let (own, is_format_4) =
+                    (topics.of(&id.project).count(), self.state.format() >= FOURTH);
+                let limit = self.state.topic_count_limit();
+                if !is_format_4 {
+                    check_count(topics.all().len(), FORMAT_3_TOPICS_MAX, "topics of the cluster")?;
+                } else if limit.free(own as u64) == 0 {
+                    let what = "topics of the project, as the cluster has nearly all it can have";
+                    check_count(own, own.min(limit.share() as usize), what)?;
+                }
+                check_count(own, PROJECT_TOPICS_MAX, "topics of the project")?;
+                Topic { is_format_4, ..Topic::new(id.clone(), spec.clone(), self.stamp.at) }
             }
         };
         let subjects: usize = topics.of(&id.project).map(|one| one.spec.subjects.len()).sum();
@@ -293,7 +372,10 @@ impl ApplyContext<'_> {
             topic.grants.insert(from.clone(), &known - rights);
         }
         if rights.contains(&TopicRight::Subscribe) {
-            topic.subscriptions.retain(|one| one.id.project != *from);
+            topic.retain_subscriptions(|one| one.id.project != *from);
+        }
+        if rights.contains(&TopicRight::Publish) {
+            topic.publishers.remove(from);
         }
         self.store_topic(topic);
         Ok(())
@@ -328,6 +410,14 @@ impl ApplyContext<'_> {
             let message = format!("topic {id} is a work queue; use explicit acknowledgements");
             return Err(Rejected::new(RejectedCode::Invalid, message));
         }
+        if let Err(why) = topic.check_subscription(name, spec, spec.is_jetstream)
+            && (mode != PutMode::Ensure || topic.subscription(name).is_none())
+        {
+            return conflict(format!("subscription {name}: {why}"));
+        }
+        if spec.is_jetstream {
+            self.work.add_each(topic.subscriptions.len() * spec.filters.len(), 2 * cost::ROW);
+        }
         let now = topic.time(self.stamp.at);
         match topic.position(name) {
             Ok(position) => {
@@ -335,32 +425,39 @@ impl ApplyContext<'_> {
                 if mode == PutMode::Ensure || known.spec == *spec {
                     return Ok(());
                 }
-                let fixed = |one: &SubscriptionSpec| (one.filters.clone(), one.start, one.auto_ack);
-                if mode == PutMode::Create || fixed(&known.spec) != fixed(spec) {
+                let fixed = |one: &SubscriptionSpec| (one.start, one.auto_ack, one.ack_all);
+                let has_new_filters = known.spec.filters != spec.filters;
+                if mode == PutMode::Create
+                    || fixed(&known.spec) != fixed(spec)
+                    || (has_new_filters && !spec.is_jetstream)
+                {
                     return conflict(format!(
                         "subscription {name} exists with other settings; remove it, or use another name"
                     ));
                 }
                 (known.spec, known.active_at) = (spec.clone(), now.clock);
+                if has_new_filters {
+                    known.scanned = known.delivered_seq;
+                    topic.begin_sweep();
+                }
             }
             Err(_) if mode == PutMode::Update => return Err(no_subscription(id, name).into()),
             Err(position) => {
-                let max = TOPIC_SUBSCRIPTIONS_MAX;
-                check_count(topic.subscriptions.len(), max, "subscriptions of the topic")?;
-                if name.project != id.project {
-                    let own = topic.subscriptions().filter(|one| one.id.project == name.project);
-                    check_count(own.count(), max / 4, "subscriptions with one grant")?;
+                let (max, is_owner) = (TOPIC_SUBSCRIPTIONS_MAX, name.project == id.project);
+                let own =
+                    topic.subscriptions().filter(|one| one.id.project == name.project).count();
+                if !(topic.is_format_4 && is_owner && own < max / 4) {
+                    check_count(topic.subscriptions.len(), max, "subscriptions of the topic")?;
+                }
+                if !is_owner {
+                    check_count(own, max / 4, "subscriptions with one grant")?;
                 }
                 let scanned = match spec.start {
                     StartAt::First => topic.first_seq() - 1,
                     StartAt::New => topic.last_seq,
                     StartAt::Sequence(seq) => seq.saturating_sub(1),
                 };
-                let (own, cluster) =
-                    self.state.free_topic_bytes(&id.project, SUBSCRIBE_QUOTA_PERCENT);
-                if topic.count_after(scanned) * TOPIC_ENTRY_BYTES > own.min(cluster) {
-                    return Err(self.state.topic_quota_error(&id.project).into());
-                }
+                self.state.check_entries(&topic, topic.count_after(scanned))?;
                 let new = Subscription::new(name.clone(), spec.clone(), scanned, now);
                 topic.subscriptions.insert(position, new);
             }
@@ -372,7 +469,23 @@ impl ApplyContext<'_> {
     /// Removes a subscription, if it exists.
     pub(crate) fn unsubscribe(&mut self, id: &TopicId, name: &SubscriptionId) {
         self.work.add(cost::JOB);
-        self.state.topics.edit(id, |topic| topic.subscriptions.retain(|one| one.id != *name));
+        let sweeps = self.state.topics.edit(id, |topic| {
+            topic.retain_subscriptions(|one| one.id != *name);
+            topic.sweep_from.is_some()
+        });
+        if sweeps == Some(true) {
+            self.defer(FollowUp::Topic(id.clone()));
+        }
+    }
+
+    fn discard(&mut self, id: &TopicId, name: &SubscriptionId) -> Result<Reply, Rejected> {
+        let count = self.with_subscription(id, name, |topic, position, _, _| {
+            let subscription = &mut topic.subscriptions[position];
+            subscription.discard_until = subscription.dead.get_max().map(|(seq, _)| *seq);
+            subscription.dead.len() as u32
+        })?;
+        self.defer(FollowUp::Topic(id.clone()));
+        Ok(Reply::Written { count })
     }
 
     fn redrive(

@@ -1,15 +1,19 @@
 //! The work on a topic that can concern any number of messages, in steps: purge, expiry, timers,
 //! redrive, and the entries of a new subscription.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use super::subscription::{Messages, OpenEntry, Phase, Subscription, TopicTime};
+use super::subscription::{Messages, Phase, Subscription, TopicTime};
 use super::topic::{Topic, entry_work};
-use crate::cost;
+use crate::format::FOURTH;
+use crate::model::name::ProjectName;
 use crate::model::subject;
 use crate::model::time::{Millis, Timestamp};
-use crate::model::topic::{DeadCause, OnFull};
+use crate::model::topic::{DeadCause, OnFull, SubscriptionSpec};
 use crate::model::work::WorkMeter;
+use crate::{State, cost};
 
 /// Expiry may be this late, so that one log entry removes many messages.
 const EXPIRY_SLACK: Millis = Millis(250);
@@ -22,15 +26,37 @@ pub(super) struct PurgeRange {
     pub(super) filter: Option<String>,
 }
 
-impl Topic {
-    /// The time until it needs [`TopicChange::Maintain`](super::TopicChange::Maintain).
-    pub fn maintenance_in(&self, now: Timestamp) -> Option<Millis> {
+impl State {
+    /// The time until a topic needs [`TopicChange::Maintain`](super::TopicChange::Maintain).
+    pub fn topic_maintenance_in(&self, topic: &Topic, now: Timestamp) -> Option<Millis> {
         // The backup of a project does not have the follow-up that continues these.
-        let is_behind =
-            |one: &Subscription| one.scanned < self.last_seq || one.redrive_from.is_some();
-        if self.purge.is_some() || self.must_drop() || self.subscriptions().any(is_behind) {
-            return Some(Millis(0));
+        let is_behind = |one: &Subscription| {
+            (one.scanned < topic.last_seq && !one.is_held(&self.full_subscribers(topic)))
+                || one.redrive_from.or(one.discard_until).is_some()
+                || one.ack_range.is_some()
+        };
+        let is_due = (self.format() >= FOURTH && !topic.is_format_4)
+            || topic.purge.is_some()
+            || topic.sweep_from.is_some()
+            || topic.is_indexing()
+            || topic.must_drop()
+            || topic.subscriptions().any(is_behind);
+        if is_due { Some(Millis(0)) } else { topic.next_deadline_in(now) }
+    }
+}
+
+impl Topic {
+    /// Begins the rules of format 4. Only JetStream could set `max_ack_pending`.
+    pub(super) fn upgrade(&mut self) {
+        self.is_format_4 = true;
+        for one in &mut self.subscriptions {
+            if one.spec.max_ack_pending != SubscriptionSpec::default().max_ack_pending {
+                Arc::make_mut(&mut one.spec).is_jetstream = true;
+            }
         }
+    }
+
+    fn next_deadline_in(&self, now: Timestamp) -> Option<Millis> {
         let id = self.ids.by_time.get_min().map(|(at, _)| *at + self.spec.duplicate_window);
         let expiries = self.next_expiry().into_iter().chain(id).map(|at| at + EXPIRY_SLACK);
         let timers = self.subscriptions().filter_map(|one| Some(one.index.timers.get_min()?.0));
@@ -45,23 +71,32 @@ impl Topic {
     fn must_drop(&self) -> bool {
         let too_many = self.spec.max_messages.is_some_and(|max| self.count() > max);
         self.spec.on_full == OnFull::DropOldest
-            && (too_many || self.bytes > self.spec.size)
+            && (too_many || self.bytes > self.max_bytes())
             && self.count() > 0
     }
 
     /// Does what is due, until the meter is exceeded.
-    pub(super) fn maintain(&mut self, at: Timestamp, work: &WorkMeter) {
-        let now = self.time(at);
+    pub(super) fn maintain(&mut self, at: Timestamp, full: &[ProjectName], work: &WorkMeter) {
+        let (now, last_seq) = (self.time(at), self.last_seq);
         work.add_each(1 + self.subscriptions.len(), cost::LOOKUP);
         while !work.is_exceeded() && self.removal_step(now, work) {
             work.add(cost::ROW);
         }
-        for subscription in &mut self.subscriptions {
-            while !work.is_exceeded() && subscription.step(&self.messages, self.last_seq, now) {
+        for position in 0..self.subscriptions.len() {
+            self.finish_ranges(position, now, work);
+            let subscription = &mut self.subscriptions[position];
+            while !work.is_exceeded() && subscription.step(&self.messages, last_seq, full, now) {
                 work.add(entry_work(subscription));
             }
+            if self.is_format_4 {
+                subscription.begin_grace(now);
+            }
         }
-        self.subscriptions.retain(|one| one.expires_at().is_none_or(|end| end > now.clock));
+        self.retain_subscriptions(|one| one.expires_at().is_none_or(|end| end > now.clock));
+        // After new filters, a subscription has entries that it does not need.
+        while !work.is_exceeded() && self.sweep_step(now, work) {
+            work.add(cost::ROW);
+        }
     }
 
     /// Returns whether there was something to do.
@@ -84,9 +119,9 @@ impl Topic {
         } else if let Some((at, id)) = self.ids.by_time.get_min().cloned()
             && at + self.spec.duplicate_window <= now.clock
         {
-            self.ids.remove(&id);
+            self.remove_id(&id);
         } else {
-            return false;
+            return self.index_step(now, work);
         }
         true
     }
@@ -94,7 +129,13 @@ impl Topic {
 
 impl Subscription {
     /// Returns whether there was something to do.
-    fn step(&mut self, all: &Messages, last_seq: u64, now: TopicTime) -> bool {
+    fn step(
+        &mut self,
+        all: &Messages,
+        last_seq: u64,
+        full: &[ProjectName],
+        now: TopicTime,
+    ) -> bool {
         if let Some((due, seq)) = self.index.timers.get_min().copied()
             && due <= now.clock
             && let (Some(message), Some(entry)) = (all.get(&seq), self.open.get(&seq).copied())
@@ -102,7 +143,7 @@ impl Subscription {
             if matches!(entry.phase, Phase::InFlight(_)) {
                 self.fail(message, (DeadCause::Timeout, ""), now.clock, all, now);
             } else {
-                self.put(message, OpenEntry { phase: Phase::Ready, ..entry });
+                self.requeue(message, entry, now.clock, now);
             }
         } else if let Some(from) = self.redrive_from.take() {
             let next = self.dead_letters(from).next().map(|(seq, _)| seq);
@@ -110,10 +151,10 @@ impl Subscription {
                 self.redrive(seq, all, now);
                 self.redrive_from = Some(seq + 1);
             }
-        } else if self.scanned < last_seq {
+        } else if self.scanned < last_seq && !self.is_held(full) {
             self.active_at = now.clock;
             match all.range(self.scanned + 1..).next() {
-                Some((_, message)) => self.scan(message, now),
+                Some((_, message)) => self.scan(message, all, now),
                 None => self.scanned = last_seq,
             }
         } else {

@@ -21,6 +21,7 @@ pub(crate) enum TopicRow {
     Topic(Arc<Topic>),
     Items(TopicId, Vec<TopicItem>),
     Revision(u64),
+    Limit(u64),
 }
 
 /// Contents of a topic. Entries follow the messages, with the position of their subscription.
@@ -30,6 +31,7 @@ pub(crate) enum TopicItem {
     Id(MessageId, Timestamp, u64),
     Open(usize, u64, OpenEntry),
     Dead(usize, u64, Arc<DeadLetter>),
+    Acked(u64),
 }
 
 impl Topic {
@@ -42,7 +44,8 @@ impl Topic {
                 one.dead.iter().map(move |(seq, dead)| TopicItem::Dead(at, *seq, dead.clone())),
             )
         });
-        let mut all = messages.chain(ids).chain(entries);
+        let acked = self.acked.iter().copied().map(TopicItem::Acked);
+        let mut all = messages.chain(ids).chain(entries).chain(acked);
         std::iter::from_fn(move || {
             let items: Vec<_> = all.by_ref().take(ITEMS_PER_ROW).collect();
             (!items.is_empty()).then(|| TopicRow::Items(self.id.clone(), items))
@@ -52,7 +55,8 @@ impl Topic {
     fn put_item(&mut self, item: TopicItem) {
         match item {
             TopicItem::Message(message) => self.insert(message),
-            TopicItem::Id(id, at, seq) => self.ids.insert(id, at, seq),
+            TopicItem::Id(id, at, seq) => self.insert_id(id, at, seq),
+            TopicItem::Acked(seq) => drop(self.acked.insert(seq)),
             TopicItem::Open(at, seq, entry) => {
                 if let Some((one, message)) =
                     self.subscriptions.get_mut(at).zip(self.messages.get(&seq))
@@ -82,7 +86,8 @@ impl Table for TopicTable {
         let topics = self.all().flat_map(|topic| {
             std::iter::once(TopicRow::Topic(topic.clone())).chain(topic.item_rows())
         });
-        topics.chain((self.revision > 0).then_some(TopicRow::Revision(self.revision)))
+        let revision = (self.revision > 0).then_some(TopicRow::Revision(self.revision));
+        topics.chain(revision).chain(self.limit.map(TopicRow::Limit))
     }
 
     fn put_row(&mut self, row: TopicRow) {
@@ -92,6 +97,7 @@ impl Table for TopicTable {
                 self.edit(&id, |topic| items.into_iter().for_each(|item| topic.put_item(item)));
             }
             TopicRow::Revision(revision) => self.revision = revision,
+            TopicRow::Limit(bytes) => self.limit = Some(bytes),
         }
     }
 
@@ -128,12 +134,9 @@ impl Table for TopicTable {
         for known in self.clone().all() {
             if known.id.project == *project {
                 self.remove(&known.id);
-            } else if known.is_visible_to(project)
-                || known.subscriptions().any(|one| one.id.project == *project)
-            {
+            } else if known.involves(project) {
                 let mut topic = Topic::clone(known);
-                topic.grants.remove(project);
-                topic.subscriptions.retain(|one| one.id.project != *project);
+                topic.remove_guest(project);
                 self.put(topic);
             }
         }

@@ -7,8 +7,15 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::TOPIC_TEXT_BYTES_MAX;
-use crate::model::time::Timestamp;
+use crate::model::name::ProjectName;
+use crate::model::sparse::is_default;
+use crate::model::time::{Millis, Timestamp};
 use crate::model::topic::{DeadCause, DeadLetter, StoredMessage, SubscriptionId, SubscriptionSpec};
+
+/// The entries that a subscription gets even if its project has no bytes left for them.
+const ENTRIES_MIN: u64 = 100;
+/// The time for a keepalive to reach a new leader.
+const IDLE_GRACE: Millis = Millis(1000);
 
 pub(super) type Messages = OrdMap<u64, Arc<StoredMessage>>;
 
@@ -35,6 +42,9 @@ pub(crate) struct OpenEntry {
     pub(super) deliveries: u32,
     /// The number of its last delivery in the subscription; 0: none.
     pub(super) delivery: u64,
+    /// Its place among the retries of a JetStream consumer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) retry: u64,
 }
 
 /// A subscription. A snapshot has its entries in rows of their own.
@@ -54,6 +64,15 @@ pub struct Subscription {
     /// Dead letters from this one on are being redriven.
     pub(super) redrive_from: Option<u64>,
     pub(super) active_at: Timestamp,
+    /// The `active_at` with which it was found idle, and when it is removed if that stays so.
+    #[serde(default, skip_serializing_if = "is_default")]
+    grace: Option<(Timestamp, Timestamp)>,
+    /// Delivered messages from the first to the second number are being acknowledged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) ack_range: Option<(u64, u64)>,
+    /// Dead letters up to this one are being removed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) discard_until: Option<u64>,
     #[serde(skip)]
     pub(super) open: OrdMap<u64, OpenEntry>,
     #[serde(skip)]
@@ -66,6 +85,8 @@ pub struct Subscription {
 #[derive(Debug, Clone, Default)]
 pub(super) struct EntryIndex {
     pub(super) ready: OrdSet<u64>,
+    /// The ready messages that were delivered before, by [`OpenEntry::retry`].
+    retries: OrdSet<(u64, u64)>,
     pub(super) in_flight: OrdSet<u64>,
     pub(super) timers: OrdSet<(Timestamp, u64)>,
     blocked: OrdSet<(Arc<str>, u64)>,
@@ -87,7 +108,12 @@ impl EntryIndex {
         let seq = message.seq;
         match entry.phase {
             Phase::Blocked => {}
-            Phase::Ready => set_member(&mut self.ready, seq, adds),
+            Phase::Ready => {
+                set_member(&mut self.ready, seq, adds);
+                if entry.deliveries > 0 {
+                    set_member(&mut self.retries, (entry.retry, seq), adds);
+                }
+            }
             Phase::Delayed(until) => set_member(&mut self.timers, (until, seq), adds),
             Phase::InFlight(until) => {
                 set_member(&mut self.timers, (until, seq), adds);
@@ -134,6 +160,9 @@ impl Subscription {
             scanned,
             redrive_from: None,
             active_at: now.clock,
+            grace: None,
+            ack_range: None,
+            discard_until: None,
             open: OrdMap::new(),
             dead: OrdMap::new(),
             index: EntryIndex::default(),
@@ -152,7 +181,34 @@ impl Subscription {
 
     /// Ready messages, as far as `max_ack_pending` allows.
     pub fn available(&self) -> u64 {
-        self.ready().min(u64::from(self.spec.max_ack_pending).saturating_sub(self.in_flight()))
+        let max = u64::from(self.spec.max_ack_pending);
+        if !self.spec.is_jetstream {
+            return self.ready().min(max.saturating_sub(self.in_flight()));
+        }
+        let retries = self.index.retries.len() as u64;
+        retries + (self.ready() - retries).min(max.saturating_sub(self.pending()))
+    }
+
+    /// The sequence number of the message that it delivers next.
+    pub(super) fn next(&self) -> Option<u64> {
+        match self.index.retries.get_min() {
+            _ if self.available() == 0 => None,
+            Some((_, seq)) if self.spec.is_jetstream => Some(*seq),
+            // Later entries are those of earlier filters.
+            _ => self.index.ready.get_min().copied().filter(|seq| *seq <= self.scanned),
+        }
+    }
+
+    /// Messages of the backlog that were delivered.
+    pub fn pending(&self) -> u64 {
+        self.backlog() - self.undelivered()
+    }
+
+    /// Whether it gets no further entries, as its project is among the `full` ones.
+    pub(super) fn is_held(&self, full: &[ProjectName]) -> bool {
+        full.contains(&self.id.project)
+            && self.backlog() >= ENTRIES_MIN
+            && self.open.get_max().is_some_and(|(seq, _)| *seq <= self.scanned)
     }
 
     pub fn in_flight(&self) -> u64 {
@@ -197,7 +253,23 @@ impl Subscription {
 
     /// When it is removed for lack of consumers.
     pub(super) fn expires_at(&self) -> Option<Timestamp> {
-        self.spec.idle_timeout.filter(|_| self.in_flight() == 0).map(|idle| self.active_at + idle)
+        let idle = self.spec.idle_timeout.filter(|_| self.in_flight() == 0)?;
+        Some(self.grace_end().unwrap_or(self.active_at + idle))
+    }
+
+    fn grace_end(&self) -> Option<Timestamp> {
+        self.grace.filter(|(since, _)| *since == self.active_at).map(|(_, end)| end)
+    }
+
+    /// Postpones its expiry once: without a leader, its consumers could not keep it alive.
+    pub(super) fn begin_grace(&mut self, now: TopicTime) {
+        if let (Some(end), Some(idle), None) =
+            (self.expires_at(), self.spec.idle_timeout, self.grace_end())
+            && end <= now.clock
+        {
+            let time = idle.min((now.clock + IDLE_GRACE).since(end));
+            self.grace = Some((self.active_at, now.clock + time));
+        }
     }
 
     /// Whether it has an entry for the message, or will get one.
@@ -214,12 +286,31 @@ impl Subscription {
         self.index.update(message, entry, true);
     }
 
-    /// Adds the next message of the topic, if it passes the filters.
-    pub(super) fn scan(&mut self, message: &StoredMessage, now: TopicTime) {
+    /// Adds the next message of the topic, if it passes the filters. After a change of those, it may
+    /// have an entry already.
+    pub(super) fn scan(&mut self, message: &StoredMessage, all: &Messages, now: TopicTime) {
         self.scanned = message.seq;
-        if self.spec.accepts(&message.content.subject) {
-            self.enqueue(message, now);
+        let has_entry = self.open.get_max().is_some_and(|(last, _)| *last >= message.seq)
+            && self.open.contains_key(&message.seq);
+        match (self.spec.accepts(&message.content.subject), has_entry) {
+            (true, false) => self.enqueue(message, now),
+            (false, true) => drop(self.remove(message, all, now)),
+            _ => {}
         }
+    }
+
+    /// Makes a message ready, or delays it until `due`.
+    pub(super) fn requeue(
+        &mut self,
+        message: &StoredMessage,
+        mut entry: OpenEntry,
+        due: Timestamp,
+        now: TopicTime,
+    ) {
+        if self.spec.is_jetstream && entry.deliveries > 0 && entry.phase != Phase::Ready {
+            entry.retry = self.index.retries.get_max().map_or(1, |(last, _)| last + 1);
+        }
+        self.put(message, OpenEntry { phase: ready_at(due, now), ..entry });
     }
 
     fn enqueue(&mut self, message: &StoredMessage, now: TopicTime) {
@@ -227,7 +318,7 @@ impl Subscription {
             Some(key) if self.index.busy_keys.contains(key) => Phase::Blocked,
             _ => ready_at(due_at(message), now),
         };
-        self.put(message, OpenEntry { phase, deliveries: 0, delivery: 0 });
+        self.put(message, OpenEntry { phase, deliveries: 0, delivery: 0, retry: 0 });
     }
 
     /// Queues a dead letter again, if there is one with this number.
@@ -270,7 +361,7 @@ impl Subscription {
         let Some(entry) = self.open.get(&message.seq).copied() else { return };
         let deliveries = entry.deliveries;
         if cause != DeadCause::Term && self.spec.max_deliver.is_none_or(|max| deliveries < max) {
-            return self.put(message, OpenEntry { phase: ready_at(retry_at, now), ..entry });
+            return self.requeue(message, entry, retry_at, now);
         }
         self.remove(message, all, now);
         let reason = reason[..reason.floor_char_boundary(TOPIC_TEXT_BYTES_MAX)].to_owned();

@@ -1,16 +1,13 @@
-//! The table of topics: lookups, access between projects, and the usage of quotas.
+//! The table of topics: lookups, access between projects, and the bytes of each project.
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::quota::Charges;
 use super::{Subscription, Topic};
 use crate::State;
-use crate::limits::{CLUSTER_TOPIC_BYTES_MAX, PROJECT_TOPIC_BYTES_DEFAULT};
 use crate::model::name::ProjectName;
-use crate::model::quota::Measure;
-use crate::model::resources::ByteSize;
-use crate::model::share::SharedLimit;
 use crate::model::subject;
 use crate::model::topic::{
     SubscriptionId, TopicError, TopicErrorKind, TopicId, TopicRight, TopicSpec,
@@ -21,6 +18,8 @@ use crate::model::topic::{
 pub struct TopicTable {
     topics: OrdMap<TopicId, Arc<Topic>>,
     pub(super) revision: u64,
+    /// The cluster's limit for bytes, if it is set.
+    pub(super) limit: Option<u64>,
     used_by: OrdMap<ProjectName, u64>,
     used: u64,
 }
@@ -47,7 +46,7 @@ impl TopicTable {
         self.revision == other.revision && self.topics.ptr_eq(&other.topics)
     }
 
-    pub fn all(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn all(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
 
@@ -129,27 +128,31 @@ impl TopicTable {
         self.revision
     }
 
-    fn account(&mut self, project: &ProjectName, before: u64, after: u64) {
-        if before != after {
-            self.used = self.used + after - before;
-            match self.used_by(project) + after - before {
-                0 => self.used_by.remove(project),
-                used => self.used_by.insert(project.clone(), used),
-            };
+    fn account(&mut self, before: &Charges, after: &Charges) {
+        let gone = before.keys().filter(|project| !after.contains_key(*project));
+        for project in after.keys().chain(gone) {
+            let [before, after] = [before, after].map(|all| all.get(project).copied().unwrap_or(0));
+            if before != after {
+                self.used = self.used + after - before;
+                match self.used_by(project) + after - before {
+                    0 => self.used_by.remove(project),
+                    used => self.used_by.insert(project.clone(), used),
+                };
+            }
         }
     }
 
     /// Adds or replaces a topic.
     pub(super) fn put(&mut self, topic: Topic) {
-        let (id, after) = (topic.id.clone(), topic.usage());
-        let before = self.topics.insert(id.clone(), Arc::new(topic)).map_or(0, |old| old.usage());
-        self.account(&id.project, before, after);
+        let (id, after) = (topic.id.clone(), topic.charges());
+        let before = self.topics.insert(id, Arc::new(topic)).map(|old| old.charges());
+        self.account(&before.unwrap_or_default(), &after);
         self.revision = self.revision.wrapping_add(1);
     }
 
     pub(super) fn remove(&mut self, id: &TopicId) {
         if let Some(topic) = self.topics.remove(id) {
-            self.account(&id.project, topic.usage(), 0);
+            self.account(&topic.charges(), &Charges::new());
             self.revision = self.revision.wrapping_add(1);
         }
     }
@@ -161,13 +164,13 @@ impl TopicTable {
         change: impl FnOnce(&mut Topic) -> T,
     ) -> Option<T> {
         let topic = Arc::make_mut(self.topics.get_mut(id)?);
-        let (before, subscriptions) = (topic.usage(), topic.subscriptions.len());
+        let (before, subscriptions) = (topic.charges(), topic.subscriptions.len());
         let result = change(topic);
-        let after = topic.usage();
+        let after = topic.charges();
         if topic.subscriptions.len() != subscriptions {
             self.revision = self.revision.wrapping_add(1);
         }
-        self.account(&id.project, before, after);
+        self.account(&before, &after);
         Some(result)
     }
 }
@@ -175,41 +178,5 @@ impl TopicTable {
 impl State {
     pub fn topics(&self) -> &TopicTable {
         &self.topics
-    }
-
-    /// The cluster's limit for the bytes of messages.
-    pub fn message_limit(&self) -> SharedLimit {
-        self.shared_limit(CLUSTER_TOPIC_BYTES_MAX, self.topics.used)
-    }
-
-    /// The bytes that a project's topics may use.
-    pub fn topic_quota(&self, project: &ProjectName) -> u64 {
-        let max =
-            self.projects.get(project).and_then(|one| one.settings.max.get(Measure::Messages));
-        max.unwrap_or(PROJECT_TOPIC_BYTES_DEFAULT).min(CLUSTER_TOPIC_BYTES_MAX)
-    }
-
-    /// The free bytes of a project and of the cluster, with both limits at this percentage.
-    pub(super) fn free_topic_bytes(&self, project: &ProjectName, percent: u64) -> (u64, u64) {
-        let free = |max: u64, used: u64| (max * percent / 100).saturating_sub(used);
-        (
-            free(self.topic_quota(project), self.topics.used_by(project)),
-            free(CLUSTER_TOPIC_BYTES_MAX, self.topics.used),
-        )
-    }
-
-    /// Names the limit that is nearer.
-    pub(super) fn topic_quota_error(&self, project: &ProjectName) -> TopicError {
-        let (own, cluster) = self.free_topic_bytes(project, 100);
-        TopicErrorKind::Quota.error(if own < cluster {
-            format!(
-                "project {project} has reached its quota of {} for messages; remove some, or raise \
-                 it: orch project set {project} --max messages=SIZE",
-                ByteSize(self.topic_quota(project))
-            )
-        } else {
-            let max = ByteSize(CLUSTER_TOPIC_BYTES_MAX);
-            format!("the cluster has reached its limit of {max} for messages; remove some")
-        })
     }
 }

@@ -8,18 +8,23 @@ use serde::{Deserialize, Serialize};
 
 use super::batch::Lease;
 use super::maintenance::PurgeRange;
+use super::quota::{Allowance, Publishers};
+use super::retention::SubjectIndex;
 use super::subscription::{Messages, OpenEntry, Phase, Subscription, TopicTime, due_at};
 use crate::cost;
-use crate::limits::{TOPIC_DURATION_MS_MAX, TOPIC_ENTRY_BYTES};
+use crate::limits::{TOPIC_DURATION_MS_MAX, TOPIC_ENTRY_BYTES, TOPIC_TEXT_BYTES_MAX};
 use crate::model::name::ProjectName;
 use crate::model::resources::ByteSize;
+use crate::model::sparse::is_default;
 use crate::model::subject;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::topic::{
-    DeadCause, Message, OnFull, PublishAck, Receipt, Settlement, StoredMessage, SubscriptionId,
-    TopicError, TopicErrorKind, TopicId, TopicRetention, TopicRight, TopicSpec,
+    DeadCause, Message, OnFull, PublishAck, Receipt, Refusals, Settlement, StoredMessage,
+    SubscriptionId, TopicError, TopicErrorKind, TopicId, TopicRetention, TopicRight, TopicSpec,
 };
 use crate::model::work::WorkMeter;
+
+const REFUSAL_WARNING: Millis = Millis::from_secs(900);
 
 /// A message's ID with its publisher, so that no project can suppress another's messages.
 pub(super) type MessageId = (ProjectName, Arc<str>);
@@ -41,6 +46,27 @@ pub struct Topic {
     pub(super) clock_offset: i64,
     pub(super) purge: Option<PurgeRange>,
     pub(super) subscriptions: Vec<Subscription>,
+    /// Whether it follows the rules of format 4. Its maintenance sets that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_format_4: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub refusals: Option<Arc<Refusals>>,
+    /// Messages that no subscription had interest in.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skipped: u64,
+    /// Messages from this one on may no longer be needed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) sweep_from: Option<u64>,
+    /// Messages up to this one are in `subjects`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) indexed: u64,
+    #[serde(default, skip_serializing_if = "Publishers::is_empty")]
+    pub(super) publishers: Publishers,
+    #[serde(skip)]
+    pub(super) subjects: SubjectIndex,
+    /// The messages of a work queue that one subscription has acknowledged, and another needs.
+    #[serde(skip)]
+    pub(super) acked: OrdSet<u64>,
     #[serde(skip)]
     pub(super) messages: Messages,
     #[serde(skip)]
@@ -54,27 +80,11 @@ pub struct Topic {
 pub(super) struct RecentIds {
     pub(super) by_id: OrdMap<MessageId, (Timestamp, u64)>,
     pub(super) by_time: OrdSet<(Timestamp, MessageId)>,
-    bytes: u64,
+    pub(super) bytes: u64,
 }
 
-impl RecentIds {
-    fn bytes_of(id: &str) -> u64 {
-        2 * TOPIC_ENTRY_BYTES + id.len() as u64
-    }
-
-    pub(super) fn insert(&mut self, id: MessageId, clock: Timestamp, seq: u64) {
-        self.remove(&id);
-        self.bytes += Self::bytes_of(&id.1);
-        self.by_time.insert((clock, id.clone()));
-        self.by_id.insert(id, (clock, seq));
-    }
-
-    pub(super) fn remove(&mut self, id: &MessageId) {
-        if let Some((clock, _)) = self.by_id.remove(id) {
-            self.bytes -= Self::bytes_of(&id.1);
-            self.by_time.remove(&(clock, id.clone()));
-        }
-    }
+fn id_bytes(id: &str) -> u64 {
+    2 * TOPIC_ENTRY_BYTES + id.len() as u64
 }
 
 impl Topic {
@@ -90,6 +100,14 @@ impl Topic {
             clock_offset: 0,
             purge: None,
             subscriptions: Vec::new(),
+            is_format_4: false,
+            refusals: None,
+            skipped: 0,
+            sweep_from: None,
+            indexed: 0,
+            publishers: Publishers::default(),
+            subjects: SubjectIndex::default(),
+            acked: OrdSet::new(),
             messages: OrdMap::new(),
             bytes: 0,
             ids: RecentIds::default(),
@@ -115,6 +133,11 @@ impl Topic {
     /// What its messages count for its size.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The maximum of [`Topic::bytes`].
+    pub fn max_bytes(&self) -> u64 {
+        if self.is_format_4 && self.spec.is_unlimited() { u64::MAX } else { self.spec.size }
     }
 
     /// The sequence number of its oldest message, or else of the next one.
@@ -154,6 +177,11 @@ impl Topic {
         self.subscriptions.get(self.position(id).ok()?)
     }
 
+    /// A subscription's backlog, with the messages that have no entry yet, whatever its filters.
+    pub fn backlog_of(&self, subscription: &Subscription) -> u64 {
+        subscription.backlog() + self.count_after(subscription.scanned)
+    }
+
     /// For how long the first message that is ready or in flight has been due.
     pub fn oldest_age(&self, subscription: &Subscription, now: Timestamp) -> Millis {
         let first = [subscription.index.ready.get_min(), subscription.index.in_flight.get_min()];
@@ -179,26 +207,19 @@ impl Topic {
         self.last_seq.saturating_sub(seq).min(self.count())
     }
 
-    /// What it counts for its project's quota.
-    pub(super) fn usage(&self) -> u64 {
-        let each = self
-            .subscriptions()
-            .map(|one| one.backlog() + one.dead() + self.count_after(one.scanned));
-        self.bytes + self.ids.bytes + each.sum::<u64>() * TOPIC_ENTRY_BYTES
-    }
-
     /// The work of adding or removing a message.
     pub(super) fn message_work(&self) -> u64 {
         cost::ROW + self.subscriptions().map(entry_work).sum::<u64>()
     }
 
-    /// Stores a checked message, if it needs no more than `free` bytes of quota.
+    /// Stores a checked message.
     pub(super) fn publish(
         &mut self,
         by: &ProjectName,
         mut content: Message,
-        free: u64,
+        allowance: &Allowance,
         at: Timestamp,
+        work: &WorkMeter,
     ) -> Result<PublishAck, TopicError> {
         let now = self.time(at);
         if content.subject.is_empty() {
@@ -215,29 +236,67 @@ impl Topic {
         let id = content.id.clone().map(|id| (by.clone(), id));
         if let Some((first, seq)) = id.as_ref().and_then(|id| self.ids.by_id.get(id))
             && *first + self.spec.duplicate_window > now.clock
+            && !self.publishers.is_deleted(by, *seq)
         {
             return Ok(PublishAck { seq: *seq, duplicate: true });
         }
-        self.check_fits(&content, free)?;
         let seq = self.last_seq + 1;
         let message =
             Arc::new(StoredMessage { seq, at, clock: now.clock, from: by.clone(), content });
-        for subscription in self.subscriptions.iter_mut().filter(|one| one.scanned == seq - 1) {
-            subscription.scan(&message, now);
+        let is_kept = self.spec.retention != TopicRetention::Interest || self.is_needed(&message);
+        self.check_fits(&message, is_kept, allowance.free)?;
+        if self.is_format_4 && *by != self.id.project {
+            self.publishers.add(by, seq);
+        }
+        for subscription in &mut self.subscriptions {
+            if subscription.scanned == seq - 1 && !subscription.is_held(&allowance.full) {
+                subscription.scan(&message, &self.messages, now);
+            }
         }
         if let Some(id) = id {
-            self.ids.insert(id, now.clock, seq);
+            self.insert_id(id, now.clock, seq);
         }
         self.last_seq = seq;
-        self.insert(message);
+        if is_kept {
+            self.insert(message);
+        } else {
+            self.skipped += 1;
+        }
+        if self.indexed == seq - 1 {
+            self.index_step(now, work);
+        }
         Ok(PublishAck { seq, duplicate: false })
     }
 
-    fn check_fits(&self, content: &Message, free: u64) -> Result<(), TopicError> {
-        let (id, spec, last, bytes) = (&self.id, &self.spec, self.last_seq, content.stored_bytes());
-        let rejects = spec.on_full == OnFull::Reject;
-        let entries = self.subscriptions.len() as u64 * TOPIC_ENTRY_BYTES;
-        let remedy = "raise its limit, shorten --keep, or use --on-full drop-oldest";
+    /// The bytes of quota that a message takes from its publisher.
+    fn quota_for(&self, message: &StoredMessage, is_kept: bool) -> u64 {
+        let (content, by) = (&message.content, &message.from);
+        let paid = self.subscriptions().filter(|one| !self.is_format_4 || one.id.project == *by);
+        let (bytes, entries) = (content.stored_bytes(), paid.count() as u64 * TOPIC_ENTRY_BYTES);
+        let drops =
+            self.spec.on_full == OnFull::DropOldest && self.bytes + bytes > self.max_bytes();
+        let grows = is_kept && !(self.is_format_4 && drops && *by == self.id.project);
+        content.id.as_deref().map_or(0, id_bytes) + if grows { bytes + entries } else { 0 }
+    }
+
+    fn check_fits(
+        &self,
+        message: &StoredMessage,
+        is_kept: bool,
+        free: u64,
+    ) -> Result<(), TopicError> {
+        let (id, spec, last, content) = (&self.id, &self.spec, self.last_seq, &message.content);
+        let (bytes, rejects) = (content.stored_bytes(), is_kept && spec.on_full == OnFull::Reject);
+        let replaced =
+            self.replaced_by(&content.subject).map_or(0, |old| old.content.stored_bytes());
+        let is_held_by_dead_letters = self.is_format_4
+            && spec.retention != TopicRetention::Limits
+            && self.subscriptions().any(|one| one.dead() > 0);
+        let remedy = if is_held_by_dead_letters {
+            "raise its limit, or remove its dead letters with orch topic purge TOPIC --dead NAME"
+        } else {
+            "raise its limit, shorten --keep, or use --on-full drop-oldest"
+        };
         let (kind, message) = if content.if_last.is_some_and(|expected| expected != last) {
             (
                 TopicErrorKind::WrongSequence(last),
@@ -257,17 +316,20 @@ impl Topic {
                 TopicErrorKind::TooLarge,
                 format!("message: too large for topic {id}; raise its limit"),
             )
-        } else if rejects && self.bytes + bytes > spec.size {
+        } else if rejects && self.bytes - replaced + bytes > self.max_bytes() {
             (
                 TopicErrorKind::FullBytes,
                 format!("topic {id} is full at {}; {remedy}", ByteSize(spec.size)),
             )
-        } else if rejects && spec.max_messages.is_some_and(|max| self.count() >= max) {
+        } else if rejects
+            && replaced == 0
+            && spec.max_messages.is_some_and(|max| self.count() >= max)
+        {
             (
                 TopicErrorKind::FullMessages,
                 format!("topic {id} is full at {} messages; {remedy}", self.count()),
             )
-        } else if bytes + entries + content.id.as_deref().map_or(0, RecentIds::bytes_of) > free {
+        } else if self.quota_for(message, is_kept) > free {
             // The caller knows which limit it is.
             (TopicErrorKind::Quota, String::new())
         } else {
@@ -276,8 +338,41 @@ impl Topic {
         Err(kind.error(message))
     }
 
+    /// Its refusals, if the last one still needs attention.
+    pub fn recent_refusals(&self, now: Timestamp) -> Option<&Refusals> {
+        self.refusals.as_deref().filter(|last| now.0.abs_diff(last.at.0) < REFUSAL_WARNING.0)
+    }
+
+    /// Counts messages that were not stored.
+    pub(super) fn refuse(&mut self, by: &ProjectName, count: u64, reason: &str, at: Timestamp) {
+        let count = self.refusals.as_ref().map_or(0, |old| old.count).saturating_add(count);
+        let reason = reason[..reason.floor_char_boundary(2 * TOPIC_TEXT_BYTES_MAX)].to_owned();
+        self.refusals = Some(Arc::new(Refusals { count, at, by: by.clone(), reason }));
+    }
+
+    pub(super) fn insert_id(&mut self, id: MessageId, clock: Timestamp, seq: u64) {
+        self.remove_id(&id);
+        self.ids.bytes += id_bytes(&id.1);
+        self.publishers.count(&id.0, seq, id_bytes(&id.1), true);
+        self.ids.by_time.insert((clock, id.clone()));
+        self.ids.by_id.insert(id, (clock, seq));
+    }
+
+    pub(super) fn remove_id(&mut self, id: &MessageId) {
+        if let Some((clock, seq)) = self.ids.by_id.remove(id) {
+            self.ids.bytes -= id_bytes(&id.1);
+            self.publishers.count(&id.0, seq, id_bytes(&id.1), false);
+            self.ids.by_time.remove(&(clock, id.clone()));
+        }
+    }
+
     pub(super) fn insert(&mut self, message: Arc<StoredMessage>) {
-        self.bytes += message.content.stored_bytes();
+        let bytes = message.content.stored_bytes();
+        self.bytes += bytes;
+        self.publishers.count(&message.from, message.seq, bytes, true);
+        if message.seq <= self.indexed {
+            self.subjects.insert(&message);
+        }
         self.messages.insert(message.seq, message);
     }
 
@@ -285,18 +380,42 @@ impl Topic {
     pub(super) fn remove(&mut self, seq: u64, now: TopicTime, work: &WorkMeter) -> bool {
         let Some(message) = self.messages.remove(&seq) else { return false };
         work.add(self.message_work());
-        self.bytes -= message.content.stored_bytes();
+        let bytes = message.content.stored_bytes();
+        self.bytes -= bytes;
+        self.publishers.count(&message.from, seq, bytes, false);
+        self.acked.remove(&seq);
+        if seq <= self.indexed {
+            self.subjects.remove(&message);
+        }
         let mut was_open = false;
         for subscription in &mut self.subscriptions {
-            was_open |= subscription.remove(&message, &self.messages, now);
+            was_open |= subscription.remove(&message, &self.messages, now)
+                || (self.is_format_4 && subscription.needs(&message));
         }
         was_open
     }
 
     /// The message that the subscription at this position delivers next.
-    pub(super) fn peek(&self, position: usize) -> Option<Arc<StoredMessage>> {
-        let subscription = self.subscriptions.get(position).filter(|one| one.available() > 0)?;
-        self.message(*subscription.index.ready.get_min()?).cloned()
+    pub(super) fn peek(
+        &mut self,
+        position: usize,
+        now: TopicTime,
+        work: &WorkMeter,
+    ) -> Option<Arc<StoredMessage>> {
+        let (all, subscription) = (&self.messages, &mut self.subscriptions[position]);
+        loop {
+            let message = all.get(&subscription.next()?)?;
+            // `max_deliver` may have been lowered since its last delivery.
+            let max = subscription.spec.max_deliver.filter(|_| subscription.spec.is_jetstream);
+            let deliveries = || subscription.open.get(&message.seq).map_or(0, |one| one.deliveries);
+            if max.is_none_or(|max| deliveries() < max) {
+                return Some(message.clone());
+            } else if work.is_exceeded() {
+                return None;
+            }
+            work.add(cost::ROW);
+            subscription.fail(message, (DeadCause::Nack, ""), now.clock, all, now);
+        }
     }
 
     /// Delivers the message from [`Topic::peek`].
@@ -312,19 +431,23 @@ impl Topic {
         subscription.delivered += 1;
         subscription.delivered_seq = subscription.delivered_seq.max(seq);
         let delivery = subscription.delivered;
-        if subscription.spec.auto_ack {
+        // Otherwise the server acknowledges it, when it has read the message.
+        if subscription.spec.auto_ack && self.spec.retention == TopicRetention::Limits {
             subscription.remove(message, &self.messages, now);
             subscription.acked += 1;
         } else {
             let phase = Phase::InFlight(now.clock + subscription.spec.ack_wait_of(deliveries));
-            subscription.put(message, OpenEntry { phase, deliveries, delivery });
+            subscription.put(message, OpenEntry { phase, deliveries, delivery, retry: 0 });
         }
         let receipt = Receipt { seq, delivery, at: message.at };
-        Lease { receipt, deliveries, pending: subscription.undelivered() }
+        let (undelivered, scanned) = (subscription.undelivered(), subscription.scanned);
+        let unscanned = if self.is_format_4 { self.count_after(scanned) } else { 0 };
+        Lease { receipt, deliveries, pending: undelivered + unscanned }
     }
 
-    /// Applies a consumer's answer; returns whether the receipt is valid for it. Only an ack
-    /// counts after the message was delivered again: the others would disturb the new consumer.
+    /// Applies a consumer's answer; returns whether the receipt is valid for it. Except in JetStream,
+    /// only an ack counts after the message was delivered again: the others would disturb the new
+    /// consumer.
     pub(super) fn settle(
         &mut self,
         position: usize,
@@ -340,23 +463,25 @@ impl Topic {
         {
             return false;
         }
-        let Some(message) = all.get(&receipt.seq) else { return is_ack };
+        let Some(message) = all.get(&receipt.seq) else {
+            if is_ack {
+                self.acknowledge(position, receipt.seq, now, work);
+            }
+            return is_ack;
+        };
         let entry = subscription.open.get(&receipt.seq).copied();
         if message.at != receipt.at || entry.is_some_and(|entry| entry.delivery < receipt.delivery)
         {
             return false;
         }
+        let is_lenient = subscription.spec.is_jetstream && *answer != Settlement::Release;
         let current = entry.filter(|entry| {
-            entry.delivery == receipt.delivery && matches!(entry.phase, Phase::InFlight(_))
+            is_lenient
+                || (entry.delivery == receipt.delivery && matches!(entry.phase, Phase::InFlight(_)))
         });
         let after = |time: Millis| now.clock + time.min(Millis(TOPIC_DURATION_MS_MAX));
         match (answer, current) {
-            (Settlement::Ack, _) => {
-                if !subscription.remove(message, all, now) {
-                    return true;
-                }
-                subscription.acked += 1;
-            }
+            (Settlement::Ack, _) => self.acknowledge(position, receipt.seq, now, work),
             (_, None) => return false,
             (Settlement::Nack { delay, reason }, _) => {
                 subscription.fail(
@@ -370,6 +495,7 @@ impl Topic {
             (Settlement::Term { reason }, _) => {
                 subscription.fail(message, (DeadCause::Term, reason.as_str()), now.clock, all, now);
             }
+            (Settlement::Extend(_), Some(entry)) if entry.phase == Phase::Ready => {}
             (Settlement::Extend(time), Some(entry)) => {
                 let until = after(time.unwrap_or(subscription.spec.ack_wait_of(entry.deliveries)));
                 subscription.put(message, OpenEntry { phase: Phase::InFlight(until), ..entry });
@@ -377,12 +503,6 @@ impl Topic {
             (Settlement::Release, Some(entry)) => {
                 let deliveries = entry.deliveries.saturating_sub(1);
                 subscription.put(message, OpenEntry { phase: Phase::Ready, deliveries, ..entry });
-            }
-        }
-        if is_ack && self.spec.retention == TopicRetention::WorkQueue {
-            work.add_each(self.subscriptions.len(), cost::LOOKUP);
-            if !self.subscriptions().any(|one| one.needs(message)) {
-                self.remove(receipt.seq, now, work);
             }
         }
         true

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::cluster::{PROJECT, StateBuilder, parsed, project};
 use super::{Case, case};
 use crate::model::limits::{
-    CLUSTER_TOPIC_BYTES_MAX, TOPIC_BATCH_MAX, TOPIC_PULL_MAX, TOPIC_SUBSCRIPTIONS_MAX,
+    FORMAT_3_TOPIC_BYTES_MAX, TOPIC_BATCH_MAX, TOPIC_PULL_MAX, TOPIC_SUBSCRIPTIONS_MAX,
 };
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
@@ -30,6 +30,12 @@ pub(super) const CASES: &[Case] = &[
             TopicOp::Pull { subscription: "s0".into(), count: TOPIC_PULL_MAX, max_bytes: None };
         vec![batch(pull, TOPIC_BATCH_MAX)]
     }),
+    case("a limit for the subjects of 1,000,000 messages", |cluster| {
+        fill(cluster);
+        let (size, max_per_subject) = (FORMAT_3_TOPIC_BYTES_MAX, Some(1));
+        let spec = Arc::new(TopicSpec { size, max_per_subject, ..TopicSpec::named("orders") });
+        vec![TopicChange::Put { topic: topic(), spec, mode: PutMode::Update }.into()]
+    }),
     case("purge 1,000,000 messages", |cluster| {
         fill(cluster);
         vec![TopicChange::Purge { topic: topic(), from: 0, before: None, filter: None }.into()]
@@ -41,8 +47,8 @@ fn topic() -> TopicId {
 }
 
 fn create(cluster: &mut StateBuilder) {
-    let spec = Arc::new(TopicSpec { size: CLUSTER_TOPIC_BYTES_MAX, ..TopicSpec::named("orders") });
-    let max = [(Measure::Messages, Some(CLUSTER_TOPIC_BYTES_MAX))].into();
+    let spec = Arc::new(TopicSpec { size: FORMAT_3_TOPIC_BYTES_MAX, ..TopicSpec::named("orders") });
+    let max = [(Measure::Messages, Some(FORMAT_3_TOPIC_BYTES_MAX))].into();
     cluster.apply([
         Command::from(TopicChange::Put { topic: topic(), spec, mode: PutMode::Create }),
         project(ProjectChange::Set(Box::new(SettingsPatch { max, ..SettingsPatch::default() }))),

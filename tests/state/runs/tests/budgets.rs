@@ -273,3 +273,18 @@ fn a_changed_step_learns_its_estimate_again() {
     spend(&mut played, a, AllocStatus::Complete, "tokens=200");
     assert_eq!((played.work(), played.outcome("w.2").as_str()), (1, "succeeded"));
 }
+
+#[test]
+fn what_a_project_has_spent_stays_spent_after_a_restore() {
+    let mut played = started("steps: { a: { run: x } }");
+    let saved = played.state.clone();
+    let [attempt] = played.place_as(["a"]);
+    spend(&mut played, attempt, AllocStatus::Complete, "cost=4");
+    let restored = played.state.after_restore(&saved, &Default::default()).unwrap();
+    let id = AccountId::Project(ProjectName::default(), BudgetPeriod::Day);
+    assert_eq!(
+        restored.budgets().account(&id, played.now).spent.to_string(),
+        spent(&played, "w.1")
+    );
+    assert_eq!(restored.budgets().days().count(), 1);
+}

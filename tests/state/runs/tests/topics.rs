@@ -1,5 +1,7 @@
 //! Runs that messages start, and steps that publish.
 
+mod restores;
+
 use super::*;
 use crate::limits::{RUN_DEPTH_MAX, TOPIC_RUNS_ACTIVE_MAX};
 use crate::model::topic::{TopicId, TopicRight, TopicSpec};

@@ -1,0 +1,100 @@
+//! The project that acts pays. Format 3 has to keep its results.
+
+use super::*;
+use crate::topics::TopicLimit;
+
+fn quota(name: &str, bytes: u64) -> Command {
+    let max = [(Measure::Messages, Some(bytes))].into();
+    let change = ProjectChange::Set(Box::new(SettingsPatch { max, ..SettingsPatch::default() }));
+    Command::ChangeProject { project: project(name), change }
+}
+
+fn publishes(by: &str, count: usize, bytes: usize) -> Command {
+    let message = Message { body: vec![0; bytes].into(), ..Message::default() };
+    batch(by, vec![TopicOp::Publish(Arc::new(message)); count])
+}
+
+fn let_billing_publish(shop: &mut Shop) {
+    shop.grant_billing();
+    let rights = [TopicRight::Publish].into();
+    shop.apply(TopicChange::Grant { topic: topic(), to: project("billing"), rights }.into());
+}
+
+#[test]
+fn a_subscriber_that_reads_nothing_does_not_stop_the_owner() {
+    for (format, expected) in [(THIRD, Err(TopicErrorKind::Quota)), (FOURTH, Ok((301, false)))] {
+        let mut shop = Shop::in_format(format, plain(), once());
+        shop.apply(quota("shop", 120_000));
+        shop.apply(publishes("shop", 300, 0));
+        shop.grant_billing();
+        shop.apply(subscribe("billing", once()));
+        assert_eq!(shop.publish(keyed("a")), expected);
+        shop.apply(Command::RaiseFormat { format: FOURTH });
+        shop.wait(1);
+        assert!(shop.publish(keyed("a")).is_ok());
+    }
+}
+
+#[test]
+fn a_subscriber_without_quota_still_gets_every_message() {
+    let mut shop = Shop::in_format(FOURTH, plain(), once());
+    shop.grant_billing();
+    shop.apply(quota("billing", 1));
+    shop.apply(subscribe("billing", SubscriptionSpec { auto_ack: true, ..jetstream() }));
+    shop.apply(publishes("shop", 300, 0));
+    assert_eq!(shop.0.topics().used_by(&project("billing")), 100 * 96);
+    assert_eq!(
+        shop.topic().backlog_of(shop.topic().subscription(&worker("billing")).unwrap()),
+        300
+    );
+    shop.reload();
+    let delivered = (0..31).flat_map(|_| match shop.op("billing", pull_op()) {
+        Ok(TopicOutcome::Pulled(leases)) => leases,
+        other => panic!("{other:?}"),
+    });
+    assert!(delivered.map(|one| (one.receipt.seq, one.pending)).eq((1..=300).zip((0..300).rev())));
+}
+
+#[test]
+fn a_publisher_uses_its_own_quota_and_its_refusals_are_counted() {
+    for (format, refused) in [(THIRD, None), (FOURTH, Some(11))] {
+        let mut shop = Shop::in_format(format, plain(), once());
+        shop.apply(quota("shop", 100_000));
+        let_billing_publish(&mut shop);
+        shop.apply(publishes("billing", 20, 10_000));
+        shop.reload();
+        assert_eq!(shop.topic().refusals.as_ref().map(|all| all.count), refused);
+        let large = Message { body: vec![0; 10_000].into(), ..Message::default() };
+        assert_eq!(shop.publish(large).is_ok(), format == FOURTH);
+    }
+}
+
+#[test]
+fn a_new_project_has_neither_the_ids_nor_the_bytes_of_a_deleted_one() {
+    let mut shop = Shop::in_format(FOURTH, plain(), once());
+    let message = Arc::new(Message { id: Some("1".into()), ..Message::default() });
+    for seq in 1..=2 {
+        let_billing_publish(&mut shop);
+        assert_eq!(shop.0.topics().used_by(&project("billing")), 0);
+        let stored = shop.op("billing", TopicOp::Publish(message.clone()));
+        assert_eq!(stored, Ok(TopicOutcome::Published(PublishAck { seq, duplicate: false })));
+        let change = ProjectChange::Delete { cascade: true };
+        shop.apply(Command::ChangeProject { project: project("billing"), change });
+        shop.reload();
+    }
+}
+
+#[test]
+fn a_project_leaves_the_others_their_share_of_the_clusters_limit() {
+    let mut shop = Shop::in_format(FOURTH, plain(), once());
+    let_billing_publish(&mut shop);
+    shop.apply(TopicChange::SetLimit { bytes: 1 << 20 }.into());
+    shop.apply(publishes("shop", 110, 10_000));
+    shop.apply(publishes("shop", 100, 0));
+    shop.reload();
+    assert_eq!(shop.publish(keyed("a")), Err(TopicErrorKind::Quota));
+    assert_eq!(shop.0.nearly_full_of_messages(&project("shop")).unwrap().0, TopicLimit::Cluster);
+    assert!(shop.op("billing", TopicOp::Publish(keyed("a").into())).is_ok());
+    shop.apply(TopicChange::SetLimit { bytes: 2 << 20 }.into());
+    assert!(shop.publish(keyed("a")).is_ok());
+}

@@ -1,0 +1,100 @@
+//! When messages and subscriptions are removed. Format 3 has to keep its results.
+
+use super::*;
+
+fn retaining(retention: TopicRetention) -> TopicSpec {
+    TopicSpec { retention, ..plain() }
+}
+
+#[test]
+fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
+    let (rights, change) =
+        ([TopicRight::Subscribe].into(), ProjectChange::Delete { cascade: true });
+    let ends = [
+        (TopicChange::Unsubscribe { topic: topic(), subscription: worker("billing") }.into(), None),
+        (TopicChange::Revoke { topic: topic(), from: project("billing"), rights }.into(), None),
+        (Command::ChangeProject { project: project("billing"), change }, None),
+        (maintain(), Some(Millis(8000))),
+    ];
+    let (queue, interest) = (TopicRetention::WorkQueue, TopicRetention::Interest);
+    for (format, retention, left) in [(THIRD, queue, 2), (FOURTH, queue, 1), (FOURTH, interest, 1)]
+    {
+        for (end, idle_timeout) in ends.clone() {
+            let mut shop = Shop::in_format(format, retaining(retention), once());
+            shop.grant_billing();
+            shop.apply(subscribe("billing", SubscriptionSpec { idle_timeout, ..once() }));
+            shop.publish_keys(&["a", "b"]);
+            let [first] = shop.pull([1]);
+            shop.settle(first, Settlement::Ack);
+            shop.reload();
+            assert_eq!(shop.topic().count(), 2);
+            shop.apply(end.clone());
+            shop.wait(8);
+            assert_eq!(shop.topic().count(), left, "{end:?}");
+        }
+    }
+}
+
+#[test]
+fn removing_dead_letters_frees_a_work_queue() {
+    let spec = TopicSpec { max_messages: Some(2), ..retaining(TopicRetention::WorkQueue) };
+    let mut shop = Shop::in_format(FOURTH, spec, once());
+    shop.publish_keys(&["a", "b"]);
+    let [first] = shop.pull([1]);
+    shop.settle(first, nack());
+    assert_eq!(shop.publish(keyed("c")), Err(TopicErrorKind::FullMessages));
+    assert_eq!(shop.apply(discard()), Reply::Written { count: 1 });
+    assert_eq!(shop.publish(keyed("c")), Ok((3, false)));
+    shop.pull([2]);
+}
+
+#[test]
+fn a_stored_consumer_keeps_a_strict_order_after_the_upgrade() {
+    for (format, available) in [(THIRD, 1), (FOURTH, 0)] {
+        let mut shop = Shop::new(plain(), SubscriptionSpec { max_deliver: None, ..once() });
+        shop.publish_keys(&["a", "b"]);
+        let [first] = shop.pull([1]);
+        shop.apply(Command::RaiseFormat { format });
+        shop.settle(first, Settlement::Nack { delay: Millis(5000), reason: String::new() });
+        assert_eq!(shop.worker().available(), available);
+        shop.wait(5);
+        shop.pull([1]);
+    }
+}
+
+#[test]
+fn an_ephemeral_consumer_outlasts_a_time_without_a_leader() {
+    for format in [THIRD, FOURTH] {
+        let idle_timeout = Some(Millis(5000));
+        let mut shop =
+            Shop::in_format(format, plain(), SubscriptionSpec { idle_timeout, ..once() });
+        run(&mut shop.0, vec![Command::Continue; 20]);
+        shop.wait(3);
+        assert_eq!(shop.op("shop", pull_op()).is_ok(), format == FOURTH);
+        shop.wait(6);
+        assert_eq!(shop.topic().subscriptions().count(), 0);
+    }
+}
+
+#[test]
+fn work_is_bounded_for_a_new_filter_a_limit_of_subjects_and_lost_interest() {
+    let interest = || retaining(TopicRetention::Interest);
+    let mut full = Shop::in_format(FOURTH, interest(), jetstream());
+    run(&mut full.0, vec![batch("shop", vec![TopicOp::Publish(Arc::default()); 1000]); 10]);
+    full.publish(Message { subject: "orders.rare".to_owned(), ..keyed("b") }).unwrap();
+    for (change, left) in [
+        (
+            subscribe(
+                "shop",
+                SubscriptionSpec { filters: vec!["*.rare".to_owned()], ..jetstream() },
+            ),
+            1,
+        ),
+        (put(TopicSpec { max_per_subject: Some(3), ..interest() }), 4),
+        (TopicChange::Unsubscribe { topic: topic(), subscription: worker("shop") }.into(), 0),
+    ] {
+        let mut shop = Shop(full.0.clone());
+        shop.apply(change);
+        assert_eq!(shop.topic().count(), left);
+    }
+}
