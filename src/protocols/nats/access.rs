@@ -19,7 +19,7 @@ pub(crate) const PERMISSIONS: &[Permission] = &[
     Permission::new(Verb::Write, Kind::Topic),
     Permission::new(Verb::Read, Kind::Topic),
 ];
-const INBOX: &str = "_INBOX.";
+pub(crate) const INBOX: &str = "_INBOX.";
 
 /// The topic that has every subject of a qualified pattern. Inboxes belong to none.
 fn topic_of(state: &State, qualified: &str) -> Option<TopicId> {

@@ -25,6 +25,12 @@ impl Client {
         self.endpoint.router().send(&self.output, inbox, message)
     }
 
+    /// Sends a message that has only a status, which may be followed by lines of headers.
+    pub(crate) fn send_status(&self, inbox: &str, status: &str) {
+        let headers = format!("NATS/1.0 {status}\r\n\r\n").into();
+        self.send(inbox, &Message { subject: inbox.to_owned(), headers, ..Message::default() });
+    }
+
     pub(crate) fn is_subscribed(&self, inbox: &str) -> bool {
         self.endpoint.router().is_subscribed(&self.output, inbox)
     }

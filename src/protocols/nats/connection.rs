@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -15,7 +14,7 @@ use crate::client::Client;
 use crate::control::Context;
 use crate::endpoint::NatsEndpoint;
 use crate::handshake::{self, Handshake};
-use crate::jetstream::JetStream;
+use crate::jetstream::{JetStream, Pushes};
 use crate::limits::HANDSHAKE_TIMEOUT_MS;
 use crate::net::Connection;
 use crate::protocol::{ConnectOptions, Message, Operation, Parser, error_line};
@@ -36,6 +35,7 @@ const STALL_DELAY: Duration = Duration::from_millis(5);
 struct ClientSession {
     client: Arc<Client>,
     options: ConnectOptions,
+    pushes: Arc<Pushes>,
     idle_checks: AtomicU32,
     /// Clients expect nothing but PONG after their first PING.
     has_pinged: AtomicBool,
@@ -44,6 +44,7 @@ struct ClientSession {
 impl Drop for ClientSession {
     fn drop(&mut self) {
         self.client.endpoint.router().disconnect(self.client.output.id);
+        self.pushes.stop_unbound();
         self.client.output.close();
     }
 }
@@ -74,6 +75,7 @@ pub(crate) async fn serve(
     let session = ClientSession {
         client: Arc::new(client),
         options,
+        pushes: Arc::default(),
         idle_checks: AtomicU32::new(0),
         has_pinged: AtomicBool::new(false),
     };
@@ -103,7 +105,8 @@ impl ClientSession {
         mut reader: ReadHalf<Connection>,
         mut parser: Parser,
     ) -> Result<(), &'static str> {
-        let (mut jetstream, mut congested_bytes) = (JetStream::new(self.client.clone()), 0);
+        let (mut jetstream, mut congested_bytes) =
+            (JetStream::new(self.client.clone(), self.pushes.clone()), 0);
         let (endpoint, output) = (&self.client.endpoint, &self.client.output);
         self.answer(Ok(()));
         loop {
@@ -127,6 +130,7 @@ impl ClientSession {
                 }
                 Operation::Unsubscribe { sid, max } => {
                     endpoint.router().unsubscribe(output.id, &sid, max);
+                    jetstream.stop_unsubscribed();
                     self.answer(Ok(()));
                 }
                 Operation::Ping => {
@@ -158,6 +162,7 @@ impl ClientSession {
         if !self.client.endpoint.router().subscribe(&self.client.output, sid, written, queue) {
             return Err("Maximum Subscriptions Exceeded".to_owned());
         }
+        self.pushes.start(&self.client, written);
         Ok(())
     }
 
@@ -203,9 +208,7 @@ impl ClientSession {
         }
         let wants_status = self.options.no_responders && self.options.headers;
         if let Some(subject) = message.reply.filter(|_| wants_status && !has_receiver) {
-            let headers = Bytes::from_static(b"NATS/1.0 503\r\n\r\n");
-            let status = Message { subject, headers, ..Message::default() };
-            client.send(&status.subject, &status);
+            client.send_status(&subject, "503");
         }
         Ok(())
     }
@@ -236,6 +239,7 @@ impl ClientSession {
             if checked.replace(revision) != Some(revision) {
                 self.end_revoked_subscriptions();
             }
+            self.pushes.update(&self.client);
             let idle = self.idle_checks.fetch_add(1, Relaxed) + 1;
             if idle >= 3 * PING_CHECKS {
                 return "Stale Connection";

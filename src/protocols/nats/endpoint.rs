@@ -10,6 +10,7 @@ use crate::access;
 use crate::consensus::Consensus;
 use crate::link::Link;
 use crate::model::name::ProjectName;
+use crate::push_index::{PushConsumers, PushIndex};
 use crate::router::{RouteOutcome, Router};
 use crate::rpc::v1::NatsMessage;
 use crate::rpc::v1::nats_update::Change;
@@ -24,6 +25,7 @@ pub(crate) struct NatsEndpoint {
     pub(crate) client_addr: String,
     pub(crate) stop: CancellationToken,
     router: Mutex<Router>,
+    push_index: Mutex<PushIndex>,
 }
 
 impl NatsEndpoint {
@@ -39,6 +41,7 @@ impl NatsEndpoint {
             client_addr,
             stop: stop.clone(),
             router: Mutex::default(),
+            push_index: Mutex::default(),
         }
     }
 
@@ -48,6 +51,10 @@ impl NatsEndpoint {
 
     pub(crate) fn state(&self) -> Arc<State> {
         self.consensus.views().borrow().state.clone()
+    }
+
+    pub(crate) fn push_consumers(&self, project: &ProjectName) -> Arc<PushConsumers> {
+        self.push_index.lock().of(self.state().topics(), project)
     }
 
     /// Routes a message of a client, except to the connection `skip`.

@@ -24,6 +24,7 @@ mod listener;
 mod output;
 mod peers;
 mod protocol;
+mod push_index;
 mod router;
 mod subject;
 

@@ -238,6 +238,15 @@ impl Router {
         !self.matching_own(output, inbox).is_empty()
     }
 
+    /// Whether exactly this subject is subscribed with this queue: by one connection, or by any.
+    pub(crate) fn is_bound(&self, qualified: &str, queue: Option<&str>, by: Option<u64>) -> bool {
+        self.by_prefix.get(qualified).into_iter().flat_map(BTreeMap::values).any(|one| {
+            one.pattern == qualified
+                && one.group.split_once(' ').map(|(_, queue)| queue) == queue
+                && by.is_none_or(|by| one.owner() == by)
+        })
+    }
+
     /// Sends a message of the server to one client's subscriptions of `inbox`.
     pub(crate) fn send(&mut self, output: &Output, inbox: &str, message: &Message) -> bool {
         let Message { subject, reply, headers, body } = message;
@@ -333,7 +342,10 @@ impl Router {
             // A project that may only listen must not answer in the owner's place.
             String::new()
         };
-        let shown = written(&message.subject, one.has_prefix);
+        let shown = match message.stored_subject.as_str() {
+            "" => written(&message.subject, one.has_prefix),
+            stored => stored.to_owned(),
+        };
         let is_sent = output.message(&one.sid, &shown, &reply, &message.headers, &message.body);
         self.count(one, 1);
         outcome.has_receiver |= is_sent;

@@ -28,11 +28,20 @@ async def main(url, *tokens):
     await refused(js.stream_info("private@shop"), 404)
     await refused(js.get_msg("private@shop", 1), 404)
     await refused(js.delete_stream("orders@shop"), 403)
-    await refused(js.subscribe("@shop.orders"), 400, "push consumers")
-    await refused(js.create_key_value(bucket="b"), 400, "key-value")
+    pushed = await (await js.subscribe("@shop.orders")).next_msg(30)
+    assert (pushed.subject, pushed.data) == ("@shop.orders", b"7"), pushed
+    # A subscriber that may not read the stream starts no deliveries.
+    await js.add_consumer("orders@shop", durable_name="p", deliver_subject="_INBOX.p")
+    await connections[1].subscribe("_INBOX.p")
+    await connections[1].flush()
+    await js.add_stream(name="big")
+    await connections[0].publish("big", bytes(300_000))
+    await connections[0].publish("big", b"", headers={"Nats-TTL": "1s"})
+    await refused(js.create_key_value(bucket="b"), 400, "use variables")
     await refused(viewer.get_msg("orders@shop", 1), 403)
     await refused(viewer.add_stream(name="mine"), 403)
     await refused(js.publish("@shop.orders", b"8"), 403)
+    assert (await js.consumer_info("orders@shop", "p")).num_pending == 1
     for nc in connections:
         await nc.close()
     print("done")

@@ -26,16 +26,19 @@ fn run_script(name: &str, authority: &Path, arguments: &[&str]) -> String {
 fn clients_get_the_same_results_as_from_nats_server() {
     let mut cluster = Cluster::secure(1);
     let (authority, admin) = cluster.login("s1").unwrap();
-    // A follower, whose state can lag.
-    let own = cluster.add_server("s2", &[]).port(4222);
-    cluster.arguments("s2").extend(["--nats-addr".to_owned(), own.to_string()]);
-    cluster.start_member("s2");
-    cluster.wait_for_voters(2);
+    // Followers, whose state can lag.
+    let [own, other] = ["s2", "s3"].map(|name| {
+        let address = cluster.add_server(name, &[]).port(4222);
+        cluster.arguments(name).extend(["--nats-addr".to_owned(), address.to_string()]);
+        cluster.start_member(name);
+        address
+    });
+    cluster.wait_for_voters(3);
     let peer = LoopbackAddress::next().port(4223);
     let mut command = Command::new("/usr/sbin/nats-server");
     command.args(["-js", "-a", &peer.ip().to_string(), "-p", "4223", "-sd"]).arg(cluster.path());
     let _peer = Process::start("nats-server", &mut command, &cluster.path().join("nats.log"));
-    for address in [own, peer] {
+    for address in [own, other, peer] {
         wait_until("the NATS port", LONG, || {
             TcpStream::connect(address).map_err(|error| error.to_string())
         });
@@ -58,4 +61,14 @@ fn clients_get_the_same_results_as_from_nats_server() {
         assert_eq!(run_script(script, &authority, &[&own, &admin]), expected, "{script}");
     }
     run_script("grants.py", &authority, &[&own, &developer, &viewer]);
+    wait_until("plain publishes to be counted as refused", LONG, || {
+        let row = cluster.http("s1").get("/v1/topics/big@billing").ok().value();
+        if row["refused"] == 2 { Ok(()) } else { Err(row.to_string()) }
+    });
+    assert_eq!(
+        run_script("push.py", &authority, &[&own, &format!("tls://{other}"), &admin]),
+        run_script("push.py", &authority, &[&peer, &peer]),
+    );
+    let seeds = std::env::var("ORCH_JETSTREAM_SEEDS").unwrap_or("1..12".to_owned());
+    run_script("differential.py", &authority, &[&peer, &own, "--token", &admin, "--seeds", &seeds]);
 }

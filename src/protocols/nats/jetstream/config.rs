@@ -7,21 +7,38 @@ use serde_json::{Value, json};
 
 use super::error::{ApiError, ApiResult};
 use super::fields::{Fields, from_nanos, to_nanos};
-use crate::limits::{CLUSTER_TOPIC_BYTES_MAX, JETSTREAM_PULLS_MAX};
+use crate::limits::{FORMAT_3_TOPIC_BYTES_MAX, JETSTREAM_PULLS_MAX};
 use crate::model::time::{Millis, Timestamp};
-use crate::model::topic::{OnFull, StartAt, SubscriptionSpec, TopicRetention, TopicSpec};
+use crate::model::topic::{
+    OnFull, StartAt, SubscriptionSpec, TopicRetention, TopicSpec, UNLIMITED,
+};
+use crate::push_index::{DELIVER_GROUP, DELIVER_SUBJECT, FLOW_CONTROL, HEARTBEAT};
+use crate::subject;
 
 type Metadata = BTreeMap<String, String>;
 
 /// NATS reserves keys with this prefix for the server.
 const RESERVED: &str = "_nats.";
 const DESCRIPTION: &str = "_nats.description";
-const UNLIMITED: &str = "_nats.unlimited";
+pub(super) const ALLOW_DIRECT: &str = "_nats.allow_direct";
 const NO_ACK: &str = "_nats.no_ack";
 const EPHEMERAL: &str = "_nats.ephemeral";
 const WAITING: &str = "_nats.max_waiting";
 /// `last` or a time: a start that becomes a sequence number when the consumer is created.
 pub(super) const START: &str = "_nats.start";
+/// The maximum of a pull's `batch`, `expires` and `max_bytes`.
+pub(super) const PULL_LIMITS: [&str; 3] =
+    ["_nats.max_batch", "_nats.max_expires", "_nats.max_bytes"];
+pub(super) const HEARTBEAT_MIN: Millis = Millis(100);
+
+/// The name of the setting that has this key in the metadata.
+fn field(key: &str) -> &str {
+    &key[RESERVED.len()..]
+}
+
+pub(super) fn number(spec: &SubscriptionSpec, key: &str) -> Option<u64> {
+    spec.metadata.get(key)?.parse().ok()
+}
 
 fn read_metadata(fields: &mut Fields) -> ApiResult<Metadata> {
     let mut metadata = fields.take::<Metadata>("metadata")?.unwrap_or_default();
@@ -57,26 +74,33 @@ pub(super) fn read_stream(name: &str, mut fields: Fields) -> ApiResult<TopicSpec
     let mut spec = TopicSpec::named(name);
     spec.subjects = fields.take("subjects")?.unwrap_or_else(|| vec![name.to_owned()]);
     if spec.subjects.iter().any(|one| one.starts_with("$KV.") || one.starts_with("$O.")) {
-        return Err(ApiError::unsupported("key-value and object stores"));
+        return Err(ApiError::invalid(
+            "key-value and object stores: not supported by orch; use variables (orch help configuration) \
+             for values, and artifacts of workflows (orch help workflows) for files",
+        ));
     }
     spec.metadata = read_metadata(&mut fields)?;
     spec.keep = fields.duration("max_age")?;
     let size = fields.take::<u64>("max_bytes")?;
-    spec.size = size.unwrap_or(CLUSTER_TOPIC_BYTES_MAX);
+    spec.size = size.unwrap_or(FORMAT_3_TOPIC_BYTES_MAX);
     if size.is_none() {
         spec.metadata.insert(UNLIMITED.into(), String::new());
     }
-    if fields.take::<bool>("no_ack")? == Some(true) {
-        spec.metadata.insert(NO_ACK.into(), String::new());
+    for key in [NO_ACK, ALLOW_DIRECT] {
+        spec.metadata.extend(fields.take::<bool>(field(key))?.map(|_| (key.into(), String::new())));
     }
+    spec.max_per_subject = fields.take("max_msgs_per_subject")?;
+    spec.max_subscriptions = fields.take("max_consumers")?;
     spec.max_messages = fields.take("max_msgs")?;
     spec.max_message_bytes = fields.take("max_msg_size")?;
     if fields.choice("discard", &["old", "new"])? == "old" {
         spec.on_full = OnFull::DropOldest;
     }
-    if fields.choice("retention", &["limits", "workqueue"])? == "workqueue" {
-        spec.retention = TopicRetention::WorkQueue;
-    }
+    spec.retention = match fields.choice("retention", &["limits", "workqueue", "interest"])? {
+        "workqueue" => TopicRetention::WorkQueue,
+        "interest" => TopicRetention::Interest,
+        _ => TopicRetention::Limits,
+    };
     let window = spec.duplicate_window.min(spec.keep.unwrap_or(spec.duplicate_window));
     spec.duplicate_window = fields.duration("duplicate_window")?.unwrap_or(window);
     // Every topic is on the disks of all servers, as the answer shows.
@@ -95,18 +119,19 @@ pub(super) fn no_ack(spec: &TopicSpec) -> bool {
 }
 
 pub(super) fn write_stream(name: &str, prefix: &str, spec: &TopicSpec, servers: usize) -> Value {
-    let is_limited = spec.size < CLUSTER_TOPIC_BYTES_MAX || !spec.metadata.contains_key(UNLIMITED);
+    let is_limited = !spec.is_unlimited();
     let config = json!({
         "name": name,
         "subjects": prefixed(prefix, &spec.subjects),
-        "retention": if spec.retention == TopicRetention::Limits { "limits" } else { "workqueue" },
+        "retention": spec.retention.to_string().replace('-', ""),
         "discard": if spec.on_full == OnFull::Reject { "new" } else { "old" },
         "max_age": spec.keep.map_or(0, to_nanos),
         "max_bytes": or_unlimited(is_limited.then_some(spec.size)),
         "max_msgs": or_unlimited(spec.max_messages),
         "max_msg_size": or_unlimited(spec.max_message_bytes),
-        "max_consumers": -1,
-        "max_msgs_per_subject": -1,
+        "max_consumers": or_unlimited(spec.max_subscriptions),
+        "max_msgs_per_subject": or_unlimited(spec.max_per_subject),
+        "allow_direct": spec.metadata.contains_key(ALLOW_DIRECT).then_some(true),
         "duplicate_window": to_nanos(spec.duplicate_window),
         "no_ack": no_ack(spec).then_some(true),
         "storage": "file",
@@ -142,16 +167,42 @@ fn read_start(fields: &mut Fields, spec: &mut SubscriptionSpec) -> ApiResult<()>
     Ok(())
 }
 
+/// The settings of pushes, and the limits of pulls.
+fn read_delivery(fields: &mut Fields) -> ApiResult<Metadata> {
+    let mut found = Metadata::new();
+    for key in [DELIVER_SUBJECT, DELIVER_GROUP] {
+        found.extend(fields.take::<String>(field(key))?.map(|text| (key.into(), text)));
+    }
+    for key in PULL_LIMITS.into_iter().chain([HEARTBEAT]) {
+        found
+            .extend(fields.take::<u64>(field(key))?.map(|number| (key.into(), number.to_string())));
+    }
+    found
+        .extend(fields.take::<bool>("flow_control")?.map(|_| (FLOW_CONTROL.into(), String::new())));
+    let heartbeat = found.get(HEARTBEAT).and_then(|nanos| nanos.parse().ok()).map(from_nanos);
+    let (code, text) =
+        match (found.get(DELIVER_SUBJECT), heartbeat, found.contains_key(FLOW_CONTROL)) {
+            (None, Some(_), _) => {
+                (10088, "idle_heartbeat: needs a deliver_subject; set it in each pull")
+            }
+            (None, _, true) => (10089, "flow_control: needs a deliver_subject"),
+            (Some(to), ..) if !subject::is_literal(to) || to.starts_with(['@', '$']) => {
+                (10079, "deliver_subject: must have no wildcards, and begin with neither @ nor $")
+            }
+            (_, Some(every), _) if every < HEARTBEAT_MIN => {
+                (10083, "idle_heartbeat: must be at least 100ms")
+            }
+            (_, None, true) => (10108, "flow_control: needs idle_heartbeat"),
+            _ => return Ok(found),
+        };
+    Err(ApiError::new(400, code, text))
+}
+
 /// A consumer's name, if it has one, and its settings. The caller resolves [`START`].
 pub(super) fn read_consumer(
     prefix: &str,
     mut fields: Fields,
 ) -> ApiResult<(Option<String>, SubscriptionSpec)> {
-    if fields.take::<String>("deliver_subject")?.is_some() {
-        return Err(ApiError::invalid(
-            "deliver_subject: push consumers are not supported by orch; use a pull consumer",
-        ));
-    }
     let (name, durable) = (fields.take::<String>("name")?, fields.take::<String>("durable_name")?);
     if name.is_some() && durable.is_some() && name != durable {
         return Err(ApiError::new(400, 10132, "durable_name: must be the same as name"));
@@ -159,13 +210,15 @@ pub(super) fn read_consumer(
     let mut filters = fields.take::<Vec<String>>("filter_subjects")?.unwrap_or_default();
     filters.extend(fields.take::<String>("filter_subject")?);
     let backoff = fields.take::<Vec<u64>>("backoff")?.unwrap_or_default();
+    let ack_policy = fields.choice("ack_policy", &["none", "explicit", "all"])?;
     let default = SubscriptionSpec::default();
     let mut spec = SubscriptionSpec {
         filters: filters
             .iter()
             .map(|one| one.strip_prefix(prefix).unwrap_or(one).to_owned())
             .collect(),
-        auto_ack: fields.choice("ack_policy", &["none", "explicit"])? == "none",
+        auto_ack: ack_policy == "none",
+        ack_all: ack_policy == "all",
         ack_wait: fields.duration("ack_wait")?.unwrap_or(default.ack_wait),
         backoff: backoff.into_iter().map(from_nanos).collect(),
         max_deliver: fields
@@ -178,6 +231,10 @@ pub(super) fn read_consumer(
         ..default
     };
     read_start(&mut fields, &mut spec)?;
+    let delivery = read_delivery(&mut fields)?;
+    // So a cluster with older servers, which would ignore them, refuses these settings.
+    spec.is_jetstream = !delivery.is_empty();
+    spec.metadata.extend(delivery);
     if durable.is_none() {
         spec.metadata.insert(EPHEMERAL.into(), String::new());
         spec.idle_timeout.get_or_insert(Millis::from_secs(5));
@@ -210,7 +267,7 @@ pub(super) fn write_consumer(name: &str, prefix: &str, spec: &SubscriptionSpec) 
     let filters = prefixed(prefix, &spec.filters);
     let backoff: Vec<u64> = spec.backoff.iter().copied().map(to_nanos).collect();
     let pending = (spec.max_ack_pending != u32::MAX).then_some(u64::from(spec.max_ack_pending));
-    let config = json!({
+    let mut config = json!({
         "name": name,
         "durable_name": (!spec.metadata.contains_key(EPHEMERAL)).then_some(name),
         "deliver_policy": policy,
@@ -218,15 +275,21 @@ pub(super) fn write_consumer(name: &str, prefix: &str, spec: &SubscriptionSpec) 
         "opt_start_time": time,
         "filter_subject": filters.first().filter(|_| filters.len() == 1),
         "filter_subjects": (filters.len() > 1).then_some(&filters),
-        "ack_policy": if spec.auto_ack { "none" } else { "explicit" },
+        "ack_policy": if spec.auto_ack { "none" } else if spec.ack_all { "all" } else { "explicit" },
         "ack_wait": to_nanos(spec.ack_wait),
         "backoff": (!backoff.is_empty()).then_some(&backoff),
         "max_deliver": or_unlimited(spec.max_deliver.map(u64::from)),
         "max_ack_pending": or_unlimited(pending),
-        "max_waiting": max_waiting(spec),
+        "max_waiting": (!spec.metadata.contains_key(DELIVER_SUBJECT)).then(|| max_waiting(spec)),
+        "deliver_subject": spec.metadata.get(DELIVER_SUBJECT),
+        "deliver_group": spec.metadata.get(DELIVER_GROUP),
+        "flow_control": spec.metadata.contains_key(FLOW_CONTROL).then_some(true),
         "inactive_threshold": spec.idle_timeout.map(to_nanos),
         "replay_policy": "instant",
         "num_replicas": 0,
     });
+    for key in PULL_LIMITS.into_iter().chain([HEARTBEAT]) {
+        config[field(key)] = json!(number(spec, key));
+    }
     with_metadata(config, &spec.metadata)
 }

@@ -33,6 +33,13 @@ impl ApiError {
         Self::invalid(format!("{what}: not supported by orch; see the manual's page jetstream"))
     }
 
+    /// As the status of a message.
+    pub(super) fn status(&self) -> String {
+        format!("{} {}", self.code, self.description.replace(['\r', '\n'], " "))
+            .trim_end()
+            .to_owned()
+    }
+
     pub(super) fn into_json(self) -> Value {
         let Self { code, err_code, description } = self;
         json!({ "error": { "code": code, "err_code": err_code, "description": description } })

@@ -1,18 +1,21 @@
-//! JetStream with pull consumers: a stream is a topic, and a consumer is a subscription.
+//! JetStream: a stream is a topic, and a consumer is a subscription.
 //!
-//! Only the waiting pulls belong to a connection; all else is in the state, so that any server
+//! Only the tasks that deliver belong to a connection; all else is in the state, so that any server
 //! serves any client. Start at `session`.
 
+mod access;
 mod config;
 mod error;
 mod fields;
 mod pull;
+mod push;
 mod requests;
 mod session;
 #[cfg(test)]
 mod tests;
 mod wire;
 
+pub(crate) use push::Pushes;
 pub(crate) use session::JetStream;
 
 /// Passes bytes to each of JetStream's parsers, for fuzzing.

@@ -9,25 +9,24 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::access::consumer_ids;
 use super::error::ApiResult;
-use super::fields::{Fields, NANOS_PER_MILLI};
-use super::session::{consumer_ids, send_status};
+use super::fields::{Fields, from_nanos};
 use super::{config, wire};
 use crate::client::Client;
 use crate::consensus::Consistency;
 use crate::limits::{JETSTREAM_PULLS_MAX, TOPIC_DURATION_MS_MAX, TOPIC_PULL_MAX};
 use crate::model::time::Millis;
 use crate::model::topic::{Settlement, SubscriptionId, SubscriptionSpec, TopicErrorKind, TopicId};
-use crate::protocol::Message;
+use crate::push_index::DELIVER_SUBJECT;
 use crate::server::topics::{Delivery, Pull};
 use crate::state::State;
 
 /// Bytes that are taken from the broker at once.
-const CHUNK_BYTES: u64 = 1 << 20;
+pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 /// More than a delivery has beyond what the broker counts: reply subject, ID, key, separators.
 const FRAMING_BYTES: u64 = 1280;
-const RETRY_DELAY: Duration = Duration::from_millis(250);
-const HEARTBEAT_MIN: Millis = Millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How often a pull checks that its inbox still has a subscription.
 const INTEREST_INTERVAL: Duration = Duration::from_secs(1);
 const EXPIRED: &str = "408 Request Timeout";
@@ -54,10 +53,27 @@ impl PullRequest {
             batch: fields.take("batch")?.unwrap_or(1),
             max_bytes: fields.take("max_bytes")?,
             expires: fields.duration("expires")?,
-            heartbeat: fields.duration("idle_heartbeat")?.map(|every| every.max(HEARTBEAT_MIN)),
+            heartbeat: fields
+                .duration("idle_heartbeat")?
+                .map(|every| every.max(config::HEARTBEAT_MIN)),
             no_wait: fields.take("no_wait")?.unwrap_or(false),
         };
         fields.finish().map(|()| request)
+    }
+
+    /// Why a consumer does not take it. Clients compare these texts.
+    fn refusal(&self, spec: &SubscriptionSpec) -> Option<String> {
+        let [batch, expires, bytes] = config::PULL_LIMITS.map(|key| config::number(spec, key));
+        if spec.metadata.contains_key(DELIVER_SUBJECT) {
+            Some("Consumer is push based".to_owned())
+        } else if let Some(max) = batch.filter(|max| self.batch > *max) {
+            Some(format!("Exceeded MaxRequestBatch of {max}"))
+        } else if let Some(max) = expires.map(from_nanos).filter(|max| self.expires > Some(*max)) {
+            Some(format!("Exceeded MaxRequestExpires of {max}"))
+        } else {
+            let max = bytes.filter(|max| self.max_bytes > Some(*max))?;
+            Some(format!("Exceeded MaxRequestMaxBytes of {max}"))
+        }
     }
 
     /// What to ask the broker for. Only a single message can turn out too large for `max_bytes`.
@@ -80,6 +96,13 @@ impl PullRequest {
 pub(super) struct Pulls(Vec<(Arc<PullTask>, AbortOnDropHandle<()>)>);
 
 impl Pulls {
+    /// Without acknowledgements, what such a pull took would be lost.
+    pub(super) fn stop_unsubscribed(&mut self) {
+        self.0.retain(|(task, handle)| {
+            !handle.is_finished() && task.client.is_subscribed(&task.inbox)
+        });
+    }
+
     /// Starts a pull of the consumer `STREAM.NAME`.
     pub(super) fn start(
         &mut self,
@@ -91,7 +114,7 @@ impl Pulls {
         let (stream, name) = consumer.split_once('.').unwrap_or((consumer, ""));
         let (topic, subscription) = consumer_ids(client, stream, name)?;
         let request = PullRequest::parse(body)?;
-        self.0.retain(|(task, handle)| !handle.is_finished() && client.is_subscribed(&task.inbox));
+        self.stop_unsubscribed();
         let others: Vec<_> = self.0.iter().filter(|(task, _)| task.consumer == consumer).collect();
         let task = Arc::new(PullTask {
             client: client.clone(),
@@ -105,7 +128,7 @@ impl Pulls {
         let spec = task.spec(&client.context.topics.state());
         let is_full = spec.as_ref().is_some_and(|spec| others.len() >= config::max_waiting(spec));
         if is_full || self.0.len() >= JETSTREAM_PULLS_MAX {
-            send_status(client, inbox, "409 Exceeded MaxWaiting");
+            client.send_status(inbox, "409 Exceeded MaxWaiting");
         } else if client.is_subscribed(inbox) {
             let handle = tokio::spawn(task.clone().run(request, spec));
             self.0.push((task, AbortOnDropHandle::new(handle)));
@@ -138,9 +161,12 @@ impl PullTask {
             spec = view.ok().and_then(|view| self.spec(&view.state));
         }
         let Some(spec) = spec else {
-            send_status(&self.client, &self.inbox, "503");
+            self.client.send_status(&self.inbox, "503");
             return;
         };
+        if let Some(why) = request.refusal(&spec) {
+            return self.client.send_status(&self.inbox, &format!("409 {why}"));
+        }
         let heartbeat = request.heartbeat;
         let status = tokio::select! {
             biased;
@@ -149,7 +175,7 @@ impl PullTask {
             () = self.unsubscribed() => None,
         };
         if let Some(status) = status {
-            send_status(&self.client, &self.inbox, &status);
+            self.client.send_status(&self.inbox, &status);
         }
     }
 
@@ -166,11 +192,7 @@ impl PullTask {
             sleep(every.as_duration()).await;
             let state = self.client.context.topics.state();
             if let Ok((_, found)) = state.topics().subscription(&self.topic, &self.subscription) {
-                let status = format!(
-                    "100 Idle Heartbeat\r\nNats-Last-Consumer: {}\r\nNats-Last-Stream: {}",
-                    found.delivered, found.delivered_seq
-                );
-                send_status(&self.client, &self.inbox, &status);
+                self.client.send_status(&self.inbox, &wire::heartbeat(found));
             }
         }
     }
@@ -243,22 +265,10 @@ impl PullTask {
 
     /// Sends a delivery and counts it. False if it does not fit, or the inbox is gone.
     fn send(&self, delivery: &Delivery, request: &mut PullRequest, auto_ack: bool) -> bool {
-        let (content, receipt) = (&delivery.message.content, delivery.receipt);
-        let reply = format!(
-            "$JS.ACK.{}.{}.{}.{}.{}.{}",
-            self.consumer,
-            delivery.deliveries,
-            receipt.seq,
-            receipt.delivery,
-            receipt.at.0.saturating_mul(NANOS_PER_MILLI),
-            delivery.pending
-        );
-        let subject = format!("{}{}", self.prefix, content.subject);
-        let (headers, body) = (wire::write_headers(content), content.body.clone());
-        let bytes = (subject.len() + reply.len() + headers.len() + body.len()) as u64;
+        let (message, bytes) = wire::write_delivery(&self.consumer, &self.prefix, delivery);
+        let bytes = bytes as u64;
         // Without acknowledgements, a message that was taken can't be put back.
         let fits = auto_ack || request.max_bytes.is_none_or(|max| bytes <= max);
-        let message = Message { subject, reply: Some(reply), headers, body };
         if !fits || !self.client.send(&self.inbox, &message) {
             return false;
         }

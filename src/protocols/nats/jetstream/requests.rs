@@ -1,15 +1,17 @@
 //! The requests below `$JS.API.` that manage streams and consumers. Reads are linearizable.
 
+mod consumers;
+mod messages;
+
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::config::{self, START};
+pub(super) use self::messages::{DIRECT_GET, direct_get};
+use super::access::{authorize, consumer_ids, rule_name};
+use super::config;
 use super::error::{ApiError, ApiResult};
 use super::fields::Fields;
-use super::session::{authorize, consumer_ids, rule_name};
 use super::wire;
 use crate::client::Client;
 use crate::consensus::Consistency;
@@ -17,8 +19,9 @@ use crate::limits::{CLUSTER_TOPIC_BYTES_MAX, PROJECT_TOPICS_MAX, TOPIC_SUBSCRIPT
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::subject;
 use crate::model::time::Timestamp;
-use crate::model::topic::{StartAt, TopicErrorKind, TopicId, TopicRight};
+use crate::model::topic::{TopicErrorKind, TopicId, TopicRight};
 use crate::state::State;
+use crate::state::format::FOURTH;
 use crate::state::topics::{PutMode, Subscription, Topic, TopicChange};
 
 const PAGE_ITEMS: usize = 256;
@@ -32,14 +35,7 @@ pub(super) async fn answer(client: &Client, subject: &str, body: &[u8]) -> ApiRe
         ["INFO"] => Ok(call.account()),
         ["STREAM", "CREATE", stream] => call.put_stream(stream, fields, PutMode::Create).await,
         ["STREAM", "UPDATE", stream] => call.put_stream(stream, fields, PutMode::Update).await,
-        ["STREAM", "INFO", stream] => {
-            fields.finish()?;
-            let id = wire::topic_id(&client.project, stream)?;
-            if !call.may_see(rule_name(client, &id)) {
-                authorize(client, Verb::Read, &id)?;
-            }
-            Ok(call.stream_info(call.topic(&id)?))
-        }
+        ["STREAM", "INFO", stream] => call.stream(stream, fields).await,
         ["STREAM", form @ ("NAMES" | "LIST")] => call.streams(form == "NAMES", fields),
         ["STREAM", "DELETE", stream] => {
             let topic = call.owned(stream)?;
@@ -56,7 +52,8 @@ pub(super) async fn answer(client: &Client, subject: &str, body: &[u8]) -> ApiRe
         }
         ["CONSUMER", "INFO", stream, name] => {
             let (topic, id) = consumer_ids(client, stream, name)?;
-            Ok(call.consumer_info(&topic, call.state.topics().subscription(&topic, &id)?.1))
+            let (topic, consumer) = call.state.topics().subscription(&topic, &id)?;
+            Ok(call.consumer_info(topic, consumer))
         }
         ["CONSUMER", "DELETE", stream, name] => {
             let (topic, subscription) = consumer_ids(client, stream, name)?;
@@ -81,10 +78,6 @@ fn page<T>(key: &str, all: Vec<T>, mut fields: Fields, show: impl Fn(T) -> Value
     let mut page = json!({ "total": all.len(), "offset": offset, "limit": PAGE_ITEMS });
     page[key] = all.into_iter().skip(offset).take(PAGE_ITEMS).map(show).collect();
     Ok(page)
-}
-
-fn no_message() -> ApiError {
-    ApiError::new(404, 10037, "no message found")
 }
 
 struct ApiCall<'a> {
@@ -153,6 +146,14 @@ impl ApiCall<'_> {
             });
             matching.nth(skip).map(|message| message.seq)
         };
+        self.scan(scan).await
+    }
+
+    /// Runs work that may read all messages of a topic on another thread.
+    async fn scan<T: Send + 'static>(
+        &self,
+        scan: impl FnOnce() -> T + Send + 'static,
+    ) -> ApiResult<T> {
         let offload = self.client.context.consensus.env().offload;
         offload.run(scan).await.map_err(|error| ApiError::other(503, error))
     }
@@ -202,6 +203,26 @@ impl ApiCall<'_> {
         })
     }
 
+    async fn stream(&self, stream: &str, mut fields: Fields) -> ApiResult {
+        let filter = fields.take::<String>("subjects_filter")?;
+        let offset = fields.take::<usize>("offset")?.unwrap_or(0);
+        fields.finish()?;
+        let id = wire::topic_id(&self.client.project, stream)?;
+        if !self.may_see(rule_name(self.client, &id)) {
+            authorize(self.client, Verb::Read, &id)?;
+        }
+        let mut info = self.stream_info(self.topic(&id)?);
+        let Some(filter) = filter else { return Ok(info) };
+        // Subjects are part of the messages.
+        let (topic, prefix) =
+            (self.readable(stream)?, wire::subject_prefix(&self.client.project, &id));
+        self.scan(move || {
+            messages::add_subjects(&mut info, &topic, &prefix, &filter, offset);
+            info
+        })
+        .await
+    }
+
     fn streams(&self, only_names: bool, mut fields: Fields) -> ApiResult {
         let project = &self.client.project;
         let mut topics: Vec<_> = self.state.topics().visible_to(project).collect();
@@ -227,13 +248,24 @@ impl ApiCall<'_> {
         let id = self.owned(stream)?;
         let spec = Arc::new(config::read_stream(&id.name, fields)?);
         if matches!(mode, PutMode::Update) {
-            self.topic(&id)?;
+            if self.topic(&id)?.spec.retention != spec.retention {
+                return Err(ApiError::new(
+                    500,
+                    10052,
+                    "retention: can't be changed; use another stream",
+                ));
+            }
         } else if self.topic(&id).is_ok_and(|old| old.spec != spec) {
             let text = "stream name already in use with a different configuration";
             return Err(ApiError::new(400, 10058, text));
         }
         if self.state.topics().overlapping(&id, &spec).is_some() {
             return Err(ApiError::new(400, 10065, "subjects overlap with an existing stream"));
+        }
+        if spec.metadata.contains_key(config::ALLOW_DIRECT) && self.state.format() < FOURTH {
+            return Err(ApiError::invalid(
+                "allow_direct: needs a newer release; upgrade every server",
+            ));
         }
         self.change(TopicChange::Put { topic: id.clone(), spec, mode }).await?;
         Ok(self.stream_info(self.topic(&id)?))
@@ -261,105 +293,9 @@ impl ApiCall<'_> {
         let from = fields.take::<u64>("seq")?.unwrap_or(0);
         fields.take::<bool>("no_erase")?;
         fields.finish()?;
-        self.topic(&topic)?.message(from).ok_or_else(no_message)?;
+        self.topic(&topic)?
+            .message(from)
+            .ok_or_else(|| ApiError::new(500, 10057, "no message found"))?;
         self.change(TopicChange::Purge { topic, from, before: Some(from + 1), filter: None }).await
-    }
-
-    async fn message(&self, stream: &str, mut fields: Fields) -> ApiResult {
-        let topic = self.readable(stream)?;
-        let prefix = wire::subject_prefix(&self.client.project, &topic.id);
-        let seq = match fields.take::<String>("last_by_subj")? {
-            Some(filter) => {
-                let filter = filter.strip_prefix(prefix.as_str()).unwrap_or(&filter).to_owned();
-                self.find_last(&topic, vec![filter], 0).await?
-            }
-            None => fields.take::<u64>("seq")?,
-        };
-        fields.finish()?;
-        let stored = seq.and_then(|seq| topic.message(seq)).ok_or_else(no_message)?;
-        self.client.login.record_read(self.what, &self.client.project).await;
-        let mut message = json!({
-            "subject": format!("{prefix}{}", stored.content.subject),
-            "seq": stored.seq,
-            "time": stored.at.to_rfc3339(),
-            "data": STANDARD.encode(&stored.content.body),
-        });
-        let headers = wire::write_headers(&stored.content);
-        if !headers.is_empty() {
-            message["hdrs"] = STANDARD.encode(headers).into();
-        }
-        Ok(json!({ "message": message }))
-    }
-
-    fn consumer_info(&self, topic: &TopicId, consumer: &Subscription) -> Value {
-        let prefix = wire::subject_prefix(&self.client.project, topic);
-        let (name, floor) = (&*consumer.id.name, consumer.ack_floor());
-        json!({
-            "stream_name": wire::stream_name(&self.client.project, topic),
-            "name": name,
-            "created": consumer.created_at.to_rfc3339(),
-            "config": config::write_consumer(name, &prefix, &consumer.spec),
-            "delivered": { "consumer_seq": consumer.delivered, "stream_seq": consumer.delivered_seq },
-            "ack_floor": { "consumer_seq": floor.0, "stream_seq": floor.1 },
-            "num_ack_pending": consumer.backlog().saturating_sub(consumer.undelivered()),
-            "num_redelivered": consumer.redelivered(),
-            "num_pending": consumer.undelivered(),
-            "num_waiting": 0,
-        })
-    }
-
-    fn consumers(&self, stream: &str, only_names: bool, fields: Fields) -> ApiResult {
-        let topic = self.readable(stream)?;
-        page("consumers", self.subscriptions(&topic), fields, |one| {
-            if only_names { Value::from(&*one.id.name) } else { self.consumer_info(&topic.id, one) }
-        })
-    }
-
-    async fn put_consumer(
-        &mut self,
-        stream: &str,
-        name: Option<&str>,
-        mut fields: Fields,
-    ) -> ApiResult {
-        let topic = self.readable(stream)?;
-        let prefix = wire::subject_prefix(&self.client.project, &topic.id);
-        let settings = Fields(fields.take("config")?.unwrap_or_default());
-        let (given, mut spec) = config::read_consumer(&prefix, settings)?;
-        let action = fields.choice("action", &["create_or_update", "create", "update"])?;
-        if fields.take::<String>("stream_name")?.is_some_and(|given| given != stream) {
-            return Err(ApiError::new(400, 10056, "stream_name: differs from that in the subject"));
-        }
-        fields.finish()?;
-        if name.zip(given.as_deref()).is_some_and(|(name, given)| name != given) {
-            return Err(ApiError::new(400, 10017, "name: differs from that in the subject"));
-        }
-        let random = format!("{:016x}", orch_env::clock::random());
-        let (_, id) =
-            consumer_ids(self.client, stream, name.or(given.as_deref()).unwrap_or(&random))?;
-        let old = topic.subscription(&id).map(|old| old.spec.clone());
-        if let Some(start) = spec.metadata.get(START) {
-            spec.start = match (&old, config::read_time(start)) {
-                (Some(old), _) if old.metadata.get(START) == Some(start) => old.start,
-                (_, Some(time)) => StartAt::Sequence(topic.seq_at(time)),
-                (_, None) => {
-                    let last = self.find_last(&topic, spec.filters.clone(), 0).await?;
-                    StartAt::Sequence(last.unwrap_or(topic.last_seq + 1))
-                }
-            };
-        }
-        let spec = Arc::new(spec);
-        let mode = match (action, old) {
-            ("create", Some(old)) if old != spec => {
-                return Err(ApiError::new(400, 10148, "consumer already exists"));
-            }
-            ("update", None) => return Err(ApiError::new(400, 10149, "consumer does not exist")),
-            ("create", _) => PutMode::Create,
-            ("update", _) => PutMode::Update,
-            _ => PutMode::Upsert,
-        };
-        let subscription = id.clone();
-        self.change(TopicChange::Subscribe { topic: topic.id.clone(), subscription, spec, mode })
-            .await?;
-        Ok(self.consumer_info(&topic.id, self.state.topics().subscription(&topic.id, &id)?.1))
     }
 }

@@ -11,13 +11,15 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
-use super::error::{ApiError, ApiResult};
+use super::access::{authorize, consumer_ids};
+use super::error::ApiResult;
 use super::pull::Pulls;
+use super::push::{FLOW_CONTROL_PREFIX, Pushes};
 use super::{config, requests, wire};
 use crate::client::Client;
 use crate::consensus::Consistency;
-use crate::model::access::{Kind, Permission, Verb};
-use crate::model::topic::{PublishAck, SubscriptionId, TopicId};
+use crate::model::access::Verb;
+use crate::model::topic::{PublishAck, Settlement, TopicErrorKind, TopicId, TopicRetention};
 use crate::protocol::Message;
 use crate::server::topics::Pending;
 
@@ -35,35 +37,8 @@ pub(crate) struct JetStream {
     answers: Option<mpsc::Sender<BoxFuture<'static, ()>>>,
     requests: Arc<Semaphore>,
     pulls: Pulls,
+    pushes: Arc<Pushes>,
     next_catch_up: Instant,
-}
-
-/// A role's rule for some names covers only the project's own topics.
-pub(super) fn rule_name<'a>(client: &Client, topic: &'a TopicId) -> Option<&'a str> {
-    (topic.project == client.project).then_some(&*topic.name)
-}
-
-/// Checks the token in its own project. The state checks the project's grant.
-pub(super) fn authorize(client: &Client, verb: Verb, topic: &TopicId) -> ApiResult<()> {
-    let permission = Permission::new(verb, Kind::Topic);
-    let checked = client.login.needs(permission, &client.project, rule_name(client, topic));
-    checked.map_err(|refusal| ApiError::other(403, refusal))
-}
-
-/// The IDs of a consumer, if the token may subscribe.
-pub(super) fn consumer_ids(
-    client: &Client,
-    stream: &str,
-    consumer: &str,
-) -> ApiResult<(TopicId, SubscriptionId)> {
-    let topic = wire::topic_id(&client.project, stream)?;
-    authorize(client, Verb::Subscribe, &topic)?;
-    Ok((topic, SubscriptionId::new(&client.project, consumer)?))
-}
-
-pub(super) fn send_status(client: &Client, inbox: &str, status: &str) {
-    let headers = Bytes::from(format!("NATS/1.0 {status}\r\n\r\n"));
-    client.send(inbox, &Message { subject: inbox.to_owned(), headers, ..Message::default() });
 }
 
 fn send_answer(client: &Client, inbox: Option<String>, answer: ApiResult<String>) {
@@ -74,15 +49,22 @@ fn send_answer(client: &Client, inbox: Option<String>, answer: ApiResult<String>
 }
 
 impl JetStream {
-    pub(crate) fn new(client: Arc<Client>) -> Self {
+    pub(crate) fn new(client: Arc<Client>, pushes: Arc<Pushes>) -> Self {
         let requests = Arc::new(Semaphore::new(REQUESTS_IN_FLIGHT));
         Self {
             client,
             answers: None,
             requests,
             pulls: Pulls::default(),
+            pushes,
             next_catch_up: Instant::now(),
         }
+    }
+
+    /// Follows the end of a subscription.
+    pub(crate) fn stop_unsubscribed(&mut self) {
+        self.pulls.stop_unsubscribed();
+        self.pushes.stop_unbound();
     }
 
     /// Handles a published message, and returns whether it was for JetStream.
@@ -93,7 +75,7 @@ impl JetStream {
             let Some(pending) = settle(&client, rest, &message.body).await else { return false };
             self.enqueue(Box::pin(async move {
                 match (pending.await, inbox) {
-                    (Err(_), Some(inbox)) => send_status(&client, &inbox, "503"),
+                    (Err(_), Some(inbox)) => client.send_status(&inbox, "503"),
                     (_, inbox) => send_answer(&client, inbox, Ok(String::new())),
                 }
             }))
@@ -102,14 +84,23 @@ impl JetStream {
             let Some(inbox) = inbox else { return true };
             if let Err(error) = self.pulls.start(&client, rest, &inbox, &message.body) {
                 let text = error.description.replace(['\r', '\n'], " ");
-                send_status(&client, &inbox, &format!("400 {text}"));
+                client.send_status(&inbox, &format!("400 {text}"));
             }
+        } else if let Some(consumer) = message.subject.strip_prefix(FLOW_CONTROL_PREFIX) {
+            self.pushes.resume(consumer);
         } else if message.subject.starts_with("$JS.") {
+            let pushes = self.pushes.clone();
             let permit = self.requests.clone().acquire_owned().await;
             let (subject, body) = (message.subject.clone(), message.body.clone());
             self.enqueue(Box::pin(async move {
+                if subject.starts_with(requests::DIRECT_GET) {
+                    return requests::direct_get(&client, &subject, &body, inbox).await;
+                }
                 let answer = requests::answer(&client, &subject, &body).await;
                 send_answer(&client, inbox, answer.map(|value| value.to_string()));
+                if subject.contains(".CREATE.") {
+                    pushes.update(&client);
+                }
                 drop(permit);
             }))
             .await;
@@ -178,7 +169,9 @@ async fn store(
     message: &Message,
 ) -> ApiResult<Pending<PublishAck>> {
     authorize(client, Verb::Publish, topic)?;
-    let mut content = wire::read_headers(&message.headers, stream)?;
+    let mut content = wire::read_headers(&message.headers, stream).inspect_err(|why| {
+        client.context.topics.count_refused(&client.project, topic, 1, &why.description);
+    })?;
     content.subject = subject.to_owned();
     content.body = message.body.clone();
     Ok(client.context.topics.publish(&client.project, topic, content).await)
@@ -193,6 +186,22 @@ async fn confirm(stream: &str, queued: ApiResult<Pending<PublishAck>>) -> ApiRes
 async fn settle(client: &Client, subject: &str, body: &[u8]) -> Option<Pending<()>> {
     let (stream, consumer, receipt) = wire::read_ack_subject(subject)?;
     let (topic, subscription) = consumer_ids(client, stream, consumer).ok()?;
-    let settlement = wire::read_settlement(body)?;
-    Some(client.context.topics.settle(&topic, &subscription, receipt, settlement).await)
+    let mut settlement = wire::read_settlement(body)?;
+    // To nats-server a term is an ack. It leaves a dead letter only where that changes nothing else.
+    if let Settlement::Term { .. } = settlement
+        && let Ok((topic, consumer)) =
+            client.endpoint.state().topics().subscription(&topic, &subscription)
+        && (topic.spec.retention != TopicRetention::Limits || consumer.spec.ack_all)
+    {
+        settlement = Settlement::Ack;
+    }
+    let is_ack = settlement == Settlement::Ack;
+    let pending = client.context.topics.settle(&topic, &subscription, receipt, settlement).await;
+    Some(Box::pin(async move {
+        match pending.await {
+            // The message is no longer pending, so there is nothing to do.
+            Err(error) if error.kind == TopicErrorKind::StaleReceipt && !is_ack => Ok(()),
+            result => result,
+        }
+    }))
 }

@@ -25,7 +25,10 @@ fn a_configuration_that_is_sent_back_changes_nothing() {
         json!({ "filter_subject": "@shop.a", "max_deliver": -1, "deliver_policy": "last" });
     let (_, spec) = read_consumer("@shop.", fields(consumer)).unwrap();
     assert_eq!((spec.filters[0].as_str(), spec.max_deliver), ("a", None));
-    for spec in [SubscriptionSpec::default(), spec] {
+    let push = json!({ "deliver_subject": "a", "deliver_group": "g", "ack_policy": "all", "flow_control": true, "idle_heartbeat": 1_000_000_000 });
+    let (_, push) = read_consumer("", fields(push)).unwrap();
+    assert!(push.is_jetstream && !spec.is_jetstream, "only new settings need format 4");
+    for spec in [SubscriptionSpec::default(), spec, push] {
         let written = write_consumer("c", "@shop.", &spec);
         assert_eq!(read_consumer("@shop.", fields(written)).unwrap().1, spec);
     }
@@ -35,9 +38,9 @@ fn a_configuration_that_is_sent_back_changes_nothing() {
 fn what_is_not_supported_is_refused_by_name() {
     let errors = [
         ("mirror", read_stream("s", fields(json!({ "mirror": { "name": "t" } }))).err()),
-        ("retention", read_stream("s", fields(json!({ "retention": "interest" }))).err()),
+        ("retention", read_stream("s", fields(json!({ "retention": "forever" }))).err()),
         ("max_msgs", read_stream("s", fields(json!({ "max_msgs": -2 }))).err()),
-        ("ack_policy", read_consumer("", fields(json!({ "ack_policy": "all" }))).err()),
+        ("ack_policy", read_consumer("", fields(json!({ "ack_policy": "flow_control" }))).err()),
         ("group", PullRequest::parse(br#"{"group":"g"}"#).err()),
         ("orch-key", wire::read_headers(b"NATS/1.0\r\norch-key: k\r\n\r\n", "s").err()),
         ("Nats-TTL", wire::read_headers(b"NATS/1.0\r\nNats-TTL: 1s\r\n\r\n", "s").err()),

@@ -8,6 +8,9 @@ use crate::limits::TOPIC_HEADERS_MAX;
 use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::topic::{Message, Receipt, Settlement, TopicError, TopicId};
+use crate::protocol;
+use crate::server::topics::Delivery;
+use crate::state::topics::Subscription;
 
 const ID: &str = "Nats-Msg-Id";
 const KEY: &str = "Orch-Key";
@@ -95,6 +98,34 @@ pub(super) fn write_headers(message: &Message) -> Bytes {
     let headers = id.into_iter().chain(key).chain(others);
     let lines: String = headers.flat_map(|(name, text)| [name, ": ", text, "\r\n"]).collect();
     if lines.is_empty() { Bytes::new() } else { format!("NATS/1.0\r\n{lines}\r\n").into() }
+}
+
+/// A delivery of the consumer `STREAM.NAME`, and its size.
+pub(super) fn write_delivery(
+    consumer: &str,
+    prefix: &str,
+    delivery: &Delivery,
+) -> (protocol::Message, usize) {
+    let (content, receipt) = (&delivery.message.content, delivery.receipt);
+    let reply = format!(
+        "$JS.ACK.{consumer}.{}.{}.{}.{}.{}",
+        delivery.deliveries,
+        receipt.seq,
+        receipt.delivery,
+        receipt.at.0.saturating_mul(NANOS_PER_MILLI),
+        delivery.pending
+    );
+    let subject = format!("{prefix}{}", content.subject);
+    let (headers, body) = (write_headers(content), content.body.clone());
+    let bytes = subject.len() + reply.len() + headers.len() + body.len();
+    (protocol::Message { subject, reply: Some(reply), headers, body }, bytes)
+}
+
+pub(super) fn heartbeat(consumer: &Subscription) -> String {
+    format!(
+        "100 Idle Heartbeat\r\nNats-Last-Consumer: {}\r\nNats-Last-Stream: {}",
+        consumer.delivered, consumer.delivered_seq
+    )
 }
 
 /// The stream, consumer and receipt in what follows `$JS.ACK.`.

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::queues::{OpQueues, no_reply};
+use super::refusals::RefusalCounter;
 use super::timers::TopicTimers;
 use super::waiters::{PullClaim, TopicWatcher, WaitGroup, WaitGroups};
 use crate::consensus::controller::Supervisor;
@@ -20,7 +21,7 @@ use crate::limits::{
 use crate::model::name::ProjectName;
 use crate::model::topic::{
     Message, PublishAck, Receipt, Settlement, StoredMessage, SubscriptionId, TopicError,
-    TopicErrorKind, TopicId, TopicRight, check_name,
+    TopicErrorKind, TopicId, TopicRetention, TopicRight, check_name,
 };
 use crate::state::topics::{Lease, Topic, TopicChange, TopicOp, TopicOutcome};
 use crate::state::{Command, Reply, State};
@@ -77,6 +78,7 @@ pub struct Broker {
     consensus: Consensus,
     queues: Arc<OpQueues>,
     groups: Arc<WaitGroups>,
+    refusals: Arc<RefusalCounter>,
     stop: CancellationToken,
 }
 
@@ -86,7 +88,9 @@ impl Broker {
         let groups = Arc::new(WaitGroups::default());
         supervisor.spawn(TopicWatcher { consensus: consensus.clone(), groups: groups.clone() });
         supervisor.spawn(TopicTimers(consensus.clone()));
-        Self { queues: Arc::new(OpQueues::new(consensus.clone())), consensus, groups, stop }
+        let refusals = Arc::new(RefusalCounter::new(consensus.clone()));
+        let queues = Arc::new(OpQueues::new(consensus.clone(), refusals.clone()));
+        Self { consensus, queues, groups, refusals, stop }
     }
 
     /// This server's state, which may lag behind.
@@ -137,7 +141,10 @@ impl Broker {
     ) -> Pending<PublishAck> {
         let queued = match message.check() {
             Ok(()) => Ok(self.queues.submit(by, topic, TopicOp::Publish(Arc::new(message))).await),
-            Err(error) => Err(error),
+            Err(error) => {
+                self.count_refused(by, topic, 1, &error.message);
+                Err(error)
+            }
         };
         Box::pin(async move {
             let result = queued?;
@@ -147,6 +154,11 @@ impl Broker {
                 _ => Err(no_reply()),
             }
         })
+    }
+
+    /// Counts messages that were refused before [`Self::publish`].
+    pub fn count_refused(&self, by: &ProjectName, topic: &TopicId, count: u64, why: &str) {
+        self.refusals.add(by, topic, count, why);
     }
 
     /// Queues the answer to a delivery.
@@ -283,7 +295,13 @@ impl Broker {
             return Err(no_reply());
         };
         let state = self.state_after(index).await.ok_or_else(no_reply)?;
-        let (topic, _) = state.topics().subscription(topic, id)?;
+        let (topic, subscription) = state.topics().subscription(topic, id)?;
+        if subscription.spec.auto_ack && topic.spec.retention != TopicRetention::Limits {
+            // Only now, since that may remove the messages.
+            for lease in &leases {
+                drop(self.settle(&topic.id, id, lease.receipt, Settlement::Ack).await);
+            }
+        }
         // A message may have expired since.
         let deliveries = leases.into_iter().filter_map(|Lease { receipt, deliveries, pending }| {
             let message = topic.message(receipt.seq).filter(|one| one.at == receipt.at)?.clone();

@@ -5,6 +5,7 @@
 
 mod broker;
 mod queues;
+mod refusals;
 mod timers;
 mod waiters;
 

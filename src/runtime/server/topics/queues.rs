@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use super::refusals::RefusalCounter;
 use crate::consensus::{CommittedReply, Consensus, ProposeError};
 use crate::limits::{
     TOPIC_BATCH_BYTES_MAX, TOPIC_BATCH_MAX, TOPIC_BATCHES_IN_FLIGHT, TOPIC_QUEUE_BYTES_MAX,
@@ -45,6 +46,7 @@ struct OpQueue {
 #[derive(Debug)]
 pub(super) struct OpQueues {
     consensus: Consensus,
+    refusals: Arc<RefusalCounter>,
     turns: Semaphore,
     queues: Mutex<BTreeMap<QueueKey, Weak<OpQueue>>>,
 }
@@ -92,8 +94,13 @@ impl OpQueue {
 }
 
 impl OpQueues {
-    pub(super) fn new(consensus: Consensus) -> Self {
-        Self { consensus, turns: Semaphore::new(TOPIC_BATCHES_IN_FLIGHT), queues: Mutex::default() }
+    pub(super) fn new(consensus: Consensus, refusals: Arc<RefusalCounter>) -> Self {
+        Self {
+            consensus,
+            refusals,
+            turns: Semaphore::new(TOPIC_BATCHES_IN_FLIGHT),
+            queues: Mutex::default(),
+        }
     }
 
     fn queue(&self, key: QueueKey) -> Arc<OpQueue> {
@@ -128,6 +135,13 @@ impl OpQueues {
         result
     }
 
+    fn fail(&self, by: &ProjectName, op: QueuedOp, error: &TopicError) {
+        if matches!(op.op, TopicOp::Publish(_)) {
+            self.refusals.add(by, &op.topic, 1, &error.message);
+        }
+        let _ = op.reply.send(Err(error.clone()));
+    }
+
     async fn drain(self: Arc<Self>, by: ProjectName, queue: Arc<OpQueue>) {
         let mut batch = Vec::new();
         loop {
@@ -149,14 +163,14 @@ impl OpQueues {
                 Err(error) => topic_error(&error),
             };
             for op in batch.drain(..) {
-                let _ = op.reply.send(Err(error.clone()));
+                self.fail(&by, op, &error);
             }
             // Those behind them must not overtake them, nor each wait for a timeout of their own.
             let waiting = lock(&queue.ops).replace(VecDeque::new());
             let error = TopicErrorKind::Unavailable
                 .error(format!("not sent, since an earlier request failed: {error}"));
             for op in waiting.into_iter().flatten() {
-                let _ = op.reply.send(Err(error.clone()));
+                self.fail(&by, op, &error);
             }
         }
     }

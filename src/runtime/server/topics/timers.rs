@@ -26,16 +26,16 @@ impl Controller for TopicTimers {
         Box::pin(async move {
             let (mut views, mut event_views) = (self.0.views(), self.0.event_views());
             while event_views.wait_for(|view| !view.state.topics().is_empty()).await.is_ok() {
-                let table = views.borrow_and_update().state.topics().clone();
+                let state = views.borrow_and_update().state.clone();
                 let (now, mut topics, mut next) = (self.0.state_time(), Vec::new(), IDLE_INTERVAL);
-                for topic in table.all() {
-                    match topic.maintenance_in(now) {
+                for topic in state.topics().all() {
+                    match state.topic_maintenance_in(topic, now) {
                         Some(Millis(0)) => topics.push(topic.id.clone()),
                         Some(time) => next = next.min(time),
                         None => {}
                     }
                 }
-                drop(table);
+                drop(state);
                 if topics.is_empty() {
                     let _ = timeout(next.as_duration(), views.changed()).await;
                 } else {
