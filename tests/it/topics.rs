@@ -21,6 +21,8 @@ fn messages_pass_through_any_server_and_hold_up_nothing() {
     cluster.agent("n1", &["--runtime", "process"]);
     consume_acknowledges_only_its_output(&cluster);
     a_full_topic_refuses(&cluster);
+    the_status_shows_the_limit_that_applies(&cluster);
+    a_restore_says_what_it_would_lose(&cluster);
     mistakes_are_refused_with_a_remedy(&cluster);
     tail_counts_only_stored_messages(&cluster);
     a_socket_publishes_and_consumes(&cluster);
@@ -58,6 +60,41 @@ fn a_full_topic_refuses(cluster: &Cluster) {
     orch(cluster, "topic set small --on-full drop-oldest").ok();
     publish().ok();
     assert_eq!(orch(cluster, "topic status small -o json").ok().json()["messages"], 1);
+}
+
+fn the_status_shows_the_limit_that_applies(cluster: &Cluster) {
+    orch(cluster, "project create tight --max messages=2Ki").ok();
+    orch(cluster, "topic create tight/logs --on-full drop-oldest").ok();
+    let publish = || orch(cluster, &format!("topic publish tight/logs {}", "x".repeat(1500)));
+    publish().ok();
+    orch(cluster, "status -p tight").says(&["tight has used 85% of the project's quota"]);
+    publish().code(4);
+    let shown = ["(set by the project's quota), then reject", "Refused    1; last at"];
+    orch(cluster, "topic status tight/logs").ok().says(&shown);
+    orch(cluster, "topic limit 100").code(4).says(&["1Mi to 8Gi"]);
+    orch(cluster, "topic limit 2Gi").ok().says(&["of 2Gi"]);
+}
+
+fn a_restore_says_what_it_would_lose(cluster: &Cluster) {
+    let file = cluster.path().join("shop.snap").display().to_string();
+    for line in ["create shop/t", "publish shop/t 1", "consume shop/t --as c --count 0"] {
+        orch(cluster, &format!("topic {line}")).ok();
+    }
+    orch(cluster, &format!("snapshot save -p shop {file}")).ok();
+    orch(cluster, &format!("snapshot inspect {file}")).ok().says(&["1 (1 message)"]);
+    for line in ["create shop/new", "publish shop/t 2", "consume shop/t --as c --count 1"] {
+        orch(cluster, &format!("topic {line}")).ok();
+    }
+    let losses = ["removes topics: shop/new", "loses messages: 1 of shop/t", "again to: shop/c"];
+    for (flags, code, said, left) in [
+        ("--yes", 0, &["leaves 2 topics"][..], 2),
+        ("--replace-topics", 2, &losses, 2),
+        ("--replace-topics --dry-run", 0, &losses, 2),
+        ("--replace-topics --yes", 0, &losses, 1),
+    ] {
+        orch(cluster, &format!("snapshot restore {file} {flags}")).code(code).says(said);
+        assert_eq!(cluster.http("s2").get("/v1/topics/t@shop").ok().value()["messages"], left);
+    }
 }
 
 fn mistakes_are_refused_with_a_remedy(cluster: &Cluster) {

@@ -134,8 +134,15 @@ async fn consume(broker: Broker) {
         max_deliver: None,
         ..Default::default()
     });
+    let later = Arc::new(SubscriptionSpec { is_jetstream: true, ..(*spec).clone() });
     ensure(&broker, TopicChange::Subscribe { topic, subscription, spec, mode }).await;
     let (topic, subscription) = ids();
+    if has_workload("jetstream", 2) {
+        let (broker, (topic, subscription)) = (broker.clone(), ids());
+        let change =
+            TopicChange::Subscribe { topic, subscription, spec: later, mode: PutMode::Update };
+        tokio::spawn(async move { ensure(&broker, change).await });
+    }
     while history(|all| all.is_consuming) {
         sleep(between(10, 200)).await;
         let confirmed = history(|all| all.acks_confirmed.len());

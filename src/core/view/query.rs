@@ -488,6 +488,9 @@ pub struct RestoreSnapshot {
     /// Leave ZooKeeper's tree, its sessions and migrations as they are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_zk: bool,
+    /// Also return existing topics, with their messages and subscriptions, to the snapshot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replace_topics: bool,
 }
 
 /// Events.

@@ -24,6 +24,10 @@ pub struct SnapshotSummary {
     pub allocations: u64,
     /// Number of variables.
     pub variables: u64,
+    /// Number of topics.
+    pub topics: u64,
+    /// Number of messages in them.
+    pub messages: u64,
     /// The ZooKeeper data in it.
     pub zookeeper: SavedZkSummary,
     /// Index of the last event.
@@ -53,6 +57,15 @@ pub struct SavedMigration {
     pub phase: String,
     /// Its ensemble.
     pub source: String,
+}
+
+/// What a restore would do, apart from ZooKeeper's tree.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct RestorePlan {
+    /// What it would lose or repeat, as sentences.
+    pub warnings: Vec<String>,
+    /// The number of topics that stay as they are now.
+    pub topics_kept: u64,
 }
 
 /// A snapshot whose checksum is right.

@@ -22,22 +22,64 @@ pub struct TopicRow {
     pub bytes: u64,
     /// The maximum of `bytes`.
     pub size: u64,
+    /// Set if the topic would refuse messages before it reaches `size`. Only for the owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<TopicBound>,
     /// The age at which messages expire; none: never.
     pub keep: Option<String>,
     /// `reject` or `drop-oldest`.
     pub on_full: String,
-    /// `limits` or `work-queue`.
+    /// `limits`, `work-queue` or `interest`.
     pub retention: String,
     /// The last sequence number that was assigned.
     pub last_seq: u64,
     /// Messages that expired or were dropped before a subscription had acknowledged them.
     pub dropped: u64,
+    /// Messages that were refused, or whose outcome is unknown.
+    #[serde(default)]
+    pub refused: u64,
+    /// The time, publisher and reason of the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_refusal: Option<String>,
+    /// With the retention `interest`: messages that were not stored, as no subscription took them.
+    #[serde(default)]
+    pub skipped: u64,
     /// The rights of other projects.
     pub grants: BTreeMap<String, Vec<String>>,
     /// By project and name.
     pub subscriptions: Vec<SubscriptionRow>,
     /// What needs attention.
     pub warnings: Vec<String>,
+}
+
+/// What a topic can reach as things are now.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct TopicBound {
+    /// The maximum of the topic's `bytes`.
+    pub bytes: u64,
+    /// What sets it, in words.
+    pub set_by: String,
+}
+
+/// The cluster's limit for messages, in bytes.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct MessageLimitRow {
+    /// The limit.
+    pub size: u64,
+    /// What all projects use.
+    pub used: u64,
+    /// The use from which a project gets only its share.
+    pub nearly_full: u64,
+    /// The share of each project.
+    pub share: u64,
+}
+
+/// A new limit of the cluster for messages.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MessageLimitSettings {
+    /// For example `2Gi`. A lower one removes no message.
+    pub size: String,
 }
 
 /// A subscription of a topic.
@@ -77,7 +119,8 @@ pub struct TopicSettings {
     pub size: Option<String>,
     /// `reject` or `drop-oldest` [default: reject].
     pub on_full: Option<String>,
-    /// `limits`, or `work-queue` to remove acknowledged messages [default: limits].
+    /// `limits`; `work-queue` removes acknowledged messages, `interest` also those that no
+    /// subscription takes [default: limits].
     pub retention: Option<String>,
 }
 

@@ -9,5 +9,5 @@ use orch_view as view;
 mod snapshot_file;
 
 pub use self::snapshot_file::{
-    SnapshotFileError, TRAILER_BYTES, check, inspect, inspect_file, verify_file, write,
+    SnapshotFileError, TRAILER_BYTES, check, inspect, inspect_file, read, verify_file, write,
 };

@@ -179,7 +179,16 @@ pub fn verify_file(file: File) -> Result<VerifiedSnapshot, String> {
     verify(BufReader::new(file)).map_err(|error| error.to_string())
 }
 
-fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, SnapshotFileError> {
+/// Reads and checks a snapshot.
+///
+/// # Errors
+/// See [`SnapshotFileError`].
+pub fn read(input: impl Read) -> Result<State, SnapshotFileError> {
+    read_with_checksum(input).map(|(state, ..)| state)
+}
+
+/// The state, its checksum and its size.
+fn read_with_checksum(input: impl Read) -> Result<(State, u64, u64), SnapshotFileError> {
     let mut input = ChecksumStream::new(input);
     let state = snapshot::read(&mut input)?;
     let (found, bytes) = (input.sum.digest(), input.bytes);
@@ -187,6 +196,11 @@ fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, Snapshot
     let mut rest = Vec::new();
     input.inner.take(TRAILER_BYTES as u64 + 1).read_to_end(&mut rest)?;
     check(&rest, found)?;
+    Ok((state, found, bytes))
+}
+
+fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, SnapshotFileError> {
+    let (state, found, bytes) = read_with_checksum(input)?;
     if bytes > max {
         return Err(SnapshotFileError::TooLarge { bytes, max });
     }
@@ -199,6 +213,8 @@ fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, Snapshot
         nodes: state.nodes().count() as u64,
         allocations: state.allocs().count() as u64,
         variables: state.variables().count() as u64,
+        topics: state.topics().all().len() as u64,
+        messages: state.topics().all().map(|topic| topic.count()).sum(),
         zookeeper: zk_summary(&state),
         last_event: state.last_event(),
         bytes: bytes + TRAILER_BYTES as u64,

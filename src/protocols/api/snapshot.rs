@@ -17,24 +17,25 @@ use zeroize::Zeroizing;
 use super::streamed_body::from_writer;
 use super::view::query::{RestoreSnapshot, SaveSnapshot};
 use super::view::server::{KEYRING_HEADER, RestoreReply};
+use super::view::snapshot::RestorePlan;
 use crate::auth::keys;
 use crate::consensus::View;
-use crate::control::{Caller, Context, Problem, only_project};
+use crate::control::{Caller, Context, Problem, blocking, only_project};
 use crate::fault::{self, Point};
 use crate::http::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_type};
 use crate::http::reply::{INDEX_HEADER, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jute::txn::epoch_start;
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
-use crate::model::name::ProjectName;
-use crate::state::Command;
-use crate::state::format::THIRD;
+use crate::state::format::{FOURTH, THIRD};
 use crate::state::projects::ProjectChange;
 use crate::state::secrets::SecretChange;
+use crate::state::{self, Command, RestoreOptions};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(save_snapshot, Read, Snapshot, Cluster).audited(),
     route!(restore_snapshot, Write, Snapshot, Cluster),
+    route!(plan_restore, Write, Snapshot, Cluster),
 ];
 
 const BYTES: &str = "application/octet-stream";
@@ -97,16 +98,8 @@ pub(super) async fn restore_snapshot(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<RestoreReply>, ProblemResponse> {
-    let only = only_project(query.project.as_deref())?;
-    let media_type = media_type(&headers);
-    if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
-    }
-    if context.security.is_some() {
-        // A snapshot of another cluster brings its tokens.
-        context.require_secure(&caller)?;
-        caller.needs_all("restoring a snapshot includes")?;
-    }
+    let options = options_of(&query)?;
+    check_upload(&context, &caller, &headers)?;
     if let Err(problem) = add_keys(&context, &headers).await {
         // A client that is still sending would only see that its connection broke.
         let _ = to_bytes(body, API_BODY_BYTES_MAX).await;
@@ -120,12 +113,81 @@ pub(super) async fn restore_snapshot(
         sum: Xxh3::new(),
         done: false,
     };
-    let outcome = upload.run(body, only, &query).await;
+    let outcome = upload.run(body, options).await;
     if outcome.is_err() {
         // Before the response, so that a retry does not find leftovers.
         upload.discard().await;
     }
     Ok(outcome.map(Json)?)
+}
+
+fn check_upload(context: &Context, caller: &Caller, headers: &HeaderMap) -> Result<(), Problem> {
+    let media_type = media_type(headers);
+    if media_type.as_deref() != Some(BYTES) {
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
+    }
+    if context.security.is_some() {
+        // A snapshot of another cluster brings its tokens.
+        context.require_secure(caller)?;
+        caller.needs_all("restoring a snapshot includes")?;
+    }
+    Ok(())
+}
+
+/// Shows what restoring a snapshot would lose or repeat. Changes nothing, and needs no keyring.
+#[utoipa::path(
+    post, path = "/v1/snapshot/plan", tag = "snapshot", params(RestoreSnapshot),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses((status = 200, body = RestorePlan)),
+)]
+pub(super) async fn plan_restore(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    Params(query): Params<RestoreSnapshot>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<RestorePlan>, ProblemResponse> {
+    let options = options_of(&query)?;
+    check_upload(&context, &caller, &headers)?;
+    let file = to_bytes(body, RESTORE_BYTES_MAX as usize).await.map_err(incomplete)?;
+    let before = context.newest().await?.state;
+    let plan = blocking(&context, move || -> Result<_, Problem> {
+        let saved =
+            orch_backup::read(&*file).map_err(|error| Problem::invalid(error.to_string()))?;
+        drop(file);
+        check_topics_stay(&before, &saved, &options)?;
+        Ok(crate::query::restore::plan(&before, &saved, &options)?)
+    });
+    Ok(Json(plan.await??))
+}
+
+fn incomplete(error: axum::Error) -> Problem {
+    Problem::bad_request(format!("incomplete snapshot upload: {error}"))
+}
+
+fn options_of(query: &RestoreSnapshot) -> Result<RestoreOptions, Problem> {
+    Ok(RestoreOptions {
+        project: only_project(query.project.as_deref())?,
+        keep_zk: query.keep_zk,
+        without_keys: query.without_keyring,
+        replace_topics: query.replace_topics,
+    })
+}
+
+/// Below format 4, every restore replaces topics.
+fn check_topics_stay(
+    now: &state::State,
+    saved: &state::State,
+    options: &RestoreOptions,
+) -> Result<(), Problem> {
+    let only = options.project.as_ref().or(saved.only_project());
+    let has_topics = now.topics().all().any(|one| only.is_none_or(|only| one.id.project == *only));
+    if now.format() >= FOURTH || options.replace_topics || !has_topics {
+        return Ok(());
+    }
+    let detail = "topics would lose their messages since the snapshot, as not all servers run this \
+                  release yet; upgrade every server, or add --replace-topics";
+    Err(Problem::new(StatusCode::CONFLICT, "conflict", detail))
 }
 
 /// Gives all servers the keys that a snapshot of another cluster needs.
@@ -177,20 +239,13 @@ impl Drop for SnapshotUpload {
 }
 
 impl SnapshotUpload {
-    async fn run(
-        &mut self,
-        body: Body,
-        only: Option<ProjectName>,
-        query: &RestoreSnapshot,
-    ) -> Result<RestoreReply, Problem> {
+    async fn run(&mut self, body: Body, options: RestoreOptions) -> Result<RestoreReply, Problem> {
         let mut stream = body.into_data_stream();
         while let Some(bytes) = stream.next().await {
-            let bytes = bytes.map_err(|error| {
-                Problem::bad_request(format!("incomplete snapshot upload: {error}"))
-            })?;
+            let bytes = bytes.map_err(incomplete)?;
             self.take(&bytes).await?;
         }
-        self.commit(only, query).await
+        self.commit(options).await
     }
 
     /// Deletes the chunks of an incomplete upload from the state.
@@ -231,11 +286,7 @@ impl SnapshotUpload {
         Ok(())
     }
 
-    async fn commit(
-        &mut self,
-        only: Option<ProjectName>,
-        query: &RestoreSnapshot,
-    ) -> Result<RestoreReply, Problem> {
+    async fn commit(&mut self, options: RestoreOptions) -> Result<RestoreReply, Problem> {
         let end = self.buffer.len().saturating_sub(TRAILER_BYTES);
         // Checked before the last chunk is proposed, so that an invalid file changes nothing.
         let mut sum = self.sum.clone();
@@ -249,13 +300,17 @@ impl SnapshotUpload {
         fault::point(Point::RestoreStaged);
         let length = self.sent;
         let before = self.context.newest().await?.state;
-        let is_whole = only.is_none() && !query.keep_zk;
+        let is_whole = options.project.is_none() && !options.keep_zk;
         let sessions = before.zk().session_count() as u64;
-        let staged = before.clone();
+        let staged = Some(before.clone()).filter(|before| before.format() < FOURTH);
+        let saved = blocking(&self.context, move || staged?.staged()).await?;
+        if let Some(saved) = &saved {
+            check_topics_stay(&before, saved, &options)?;
+        }
         if is_whole
             && sessions > 0
             && before.format() < THIRD
-            && !crate::control::blocking(&self.context, move || staged.is_project_staged()).await?
+            && saved.is_none_or(|saved| saved.only_project().is_none())
         {
             let detail = format!(
                 "{sessions} ZooKeeper sessions would see the tree go back, since not all servers run \
@@ -263,13 +318,16 @@ impl SnapshotUpload {
             );
             return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
         }
-        let keep_zk = query.keep_zk;
-        let command = match only {
+        let keep_zk = options.keep_zk;
+        let command = match options.project {
+            _ if options.replace_topics && before.format() >= FOURTH => {
+                Command::Restore { length, checksum, options }
+            }
             Some(project) => Command::ChangeProject {
                 project,
                 change: ProjectChange::Restore { length, checksum },
             },
-            None if query.without_keyring => {
+            None if options.without_keys => {
                 SecretChange::RestoreWithoutKeys { length, checksum, keep_zk }.into()
             }
             None => Command::RestoreCommit { length, checksum, keep_zk },

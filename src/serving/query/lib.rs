@@ -40,6 +40,7 @@ pub mod node;
 pub mod ownership;
 pub mod preview;
 pub mod project;
+pub mod restore;
 pub mod run;
 pub mod source;
 pub mod workflow_warnings;

@@ -191,3 +191,26 @@ fn links_lead_somewhere() {
     none(&faults);
     assert!(followed > 50, "only {followed} links were found");
 }
+
+#[test]
+fn each_table_of_the_state_is_configuration_or_live_data_in_a_restore() {
+    // Counters, and requests in progress.
+    let others = "cluster_id format last time_set next_alloc next_event next_deployment replies_order \
+                  staging parts backlog only_project third_since";
+    let [fields, lib] =
+        ["fields", "lib"].map(|one| Document::read(format!("src/core/state/{one}.rs")).text);
+    let stored = fields.split("// Indexes").next().unwrap().lines();
+    let stored = stored.filter_map(|line| line.trim().strip_prefix("pub(crate) "));
+    let tables = lib.lines().filter(|line| line.contains(": crate::"));
+    let names = stored.chain(tables).filter_map(|line| Some(line.trim().split_once(": ")?.0));
+    let names: BTreeSet<_> =
+        names.filter(|name| !others.split(' ').any(|one| one == *name)).collect();
+    let page = Document::read("src/manual/backup.md").text;
+    let rows = page
+        .lines()
+        .filter_map(|row| row.split_once("| configuration |").or(row.split_once("| live |")));
+    let listed: BTreeSet<_> =
+        rows.flat_map(|(first, _)| first.split('`').skip(1).step_by(2)).collect();
+    assert!(names.contains("topics") && names.contains("jobs"));
+    assert_eq!(listed, names, "each table needs its row in backup.md");
+}

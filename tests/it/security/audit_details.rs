@@ -18,6 +18,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/plan",
     "POST /v1/policy-tests",
     "POST /v1/rule-tests",
+    "POST /v1/snapshot/plan",
     // They need a query; see `topics`.
     "PUT /v1/topics/{name}/subscription",
     "POST /v1/topics/{name}/redrive",
@@ -77,6 +78,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("POST /v1/sources/{name}/suspend", "git", json!({ "for": "2h" }), "for=2h"),
         ("POST /v1/sources/{name}/sync", "git", json!({ "prune": true }), "prune=true"),
         ("POST /v1/sources/{name}/rollback", "git", json!({ "to": "abcd" }), "to=abcd"),
+        ("PUT /v1/topic-limit", "", json!({ "size": "2Gi" }), "size=2147483648"),
         ("PUT /v1/topics/{name}", "orders", json!({}), "orders"),
         ("PATCH /v1/topics/{name}", "orders", json!({ "keep": "1h" }), "orders"),
         ("POST /v1/topics/{name}/grant", "orders", json!({ "project": "shop", "can": ["publish"] }), "publish"),

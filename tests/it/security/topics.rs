@@ -44,6 +44,13 @@ fn a_grant_shares_a_topic_until_it_is_revoked_and_no_message_is_audited() {
     orch("topic redrive shop/orders --as invoices -p billing").ok().says(&["1 dead letter"]);
     orch("topic consume shop/orders --as invoices -p billing --count 1").ok().says(&["hush-1"]);
 
+    orch("topic purge shop/orders --dead invoices -p billing --yes").ok().says(&["0 dead letters"]);
+    let owners = "/v1/topics/orders@shop/subscription?subscription=shop/own";
+    assert_eq!(billing.json("DELETE", owners, &json!({})).status, 403);
+    orch("topic consume shop/orders --as idle -p billing --count 0").ok();
+    orch("topic rm orders -p shop --as billing/idle --yes").ok();
+    assert!(!orch("topic status shop/orders").ok().stdout.contains("idle"));
+
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| post("pull", json!({ "wait": "20s" })).status);
         orch("topic revoke shop/orders --from billing").ok();
@@ -56,7 +63,7 @@ fn a_grant_shares_a_topic_until_it_is_revoked_and_no_message_is_audited() {
     assert!(!json!(rows).to_string().contains("hush"));
     let count =
         |part: &str| rows.iter().filter(|row| row["what"].to_string().contains(part)).count();
-    assert_eq!(["/grant", "/revoke", "/redrive", "/subscription"].map(count), [1, 1, 1, 3]);
+    assert_eq!(["/grant", "/revoke", "/redrive", "/subscription"].map(count), [1, 1, 1, 6]);
     // The three reads, and the denied publish.
     assert_eq!(["/messages", "/pull", "/settle"].map(count), [4, 0, 0]);
 }

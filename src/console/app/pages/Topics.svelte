@@ -20,7 +20,9 @@
   const summary = (topic: Topic) =>
     [
       count(topic.messages, 'message'),
-      `${bytes(topic.bytes)} of ${bytes(topic.size)}`,
+      ...(topic.refused ? [`${topic.refused} refused`] : []),
+      `${bytes(topic.bytes)} of ${bytes(topic.limit?.bytes ?? topic.size)}`,
+      ...(topic.limit ? [`limited by ${topic.limit.set_by}`] : []),
       `kept ${topic.keep ?? 'forever'}`,
       ...Object.entries(topic.grants).map(([to, can]) => `${to} can ${can.join(' and ')}`),
     ].join(' · ');

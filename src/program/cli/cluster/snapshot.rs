@@ -22,10 +22,11 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::fault::{self, Point};
 use crate::model::name::ProjectName;
 use crate::output::format::{age, bytes, count, or_dash};
-use crate::output::note;
+use crate::output::{note, warn};
+use crate::view::Page;
 use crate::view::query::{RestoreSnapshot, SaveSnapshot};
-use crate::view::server::{KEYRING_HEADER, RestoreReply};
-use crate::view::snapshot::{SnapshotSummary, VerifiedSnapshot};
+use crate::view::server::{KEYRING_HEADER, RestoreReply, ServerRow};
+use crate::view::snapshot::{RestorePlan, SnapshotSummary, VerifiedSnapshot};
 use zeroize::Zeroizing;
 
 /// Verbs of `orch snapshot`.
@@ -34,7 +35,7 @@ use zeroize::Zeroizing;
   orch snapshot save cluster.snap
   orch snapshot save --project shop shop.snap
   orch snapshot inspect cluster.snap          works without a server
-  orch snapshot restore cluster.snap --yes    replace the cluster's whole state
+  orch snapshot restore cluster.snap --yes    replace the cluster's state, except for live data
   orch snapshot restore cluster.snap --keep-zk
                                               the same, except for ZooKeeper's tree and sessions
   orch snapshot restore shop.snap --yes       replace that project, and nothing else")]
@@ -80,7 +81,7 @@ enum SnapshotVerb {
         /// File to write; an existing one is replaced when the snapshot is complete
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Only this project: its settings, jobs, variables and policies
+        /// Only this project: its settings, jobs, variables, policies and topics
         #[arg(long, short, value_name = "PROJECT")]
         project: Option<ProjectName>,
     },
@@ -101,6 +102,13 @@ enum SnapshotVerb {
         /// changes, all sessions end]
         #[arg(long)]
         keep_zk: bool,
+        /// Also return existing topics to the snapshot: later messages are lost, and acknowledged
+        /// ones are delivered again [default: only missing topics are restored]
+        #[arg(long)]
+        replace_topics: bool,
+        /// Only show what the restore would lose or repeat
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Verify a snapshot and show a summary of it
     Inspect {
@@ -122,10 +130,10 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backen
                 format!("saved {} ({}, checksum {checksum})", file.display(), bytes(size))
             })?;
         }
-        SnapshotVerb::Restore { file, yes, keyring, project, keep_zk } => {
+        SnapshotVerb::Restore { file, yes, keyring, project, keep_zk, replace_topics, dry_run } => {
             let (project, without_keyring) = (project.map(String::from), keyring.without_keyring);
-            let query = RestoreSnapshot { project, without_keyring, keep_zk };
-            restore(file, yes, keyring, query, context, backends).await?;
+            let query = RestoreSnapshot { project, without_keyring, keep_zk, replace_topics };
+            restore(file, yes, dry_run, keyring, query, context, backends).await?;
         }
         SnapshotVerb::Inspect { file } => {
             let summary = read(&file, backends.inspect_snapshot)?;
@@ -146,6 +154,10 @@ fn describe(summary: &SnapshotSummary, context: &Context) -> String {
         ("nodes", summary.nodes.to_string()),
         ("allocations", summary.allocations.to_string()),
         ("variables", summary.variables.to_string()),
+        (
+            "topics",
+            format!("{} ({})", summary.topics, count(summary.messages, "message", "messages")),
+        ),
         ("znodes", or_dash(summary.zookeeper.znodes.map(|n| n.to_string()).unwrap_or_default())),
         ("last event", summary.last_event.to_string()),
         ("size", bytes(summary.bytes)),
@@ -227,6 +239,7 @@ async fn receive(response: reqwest::Response, partial: &Path) -> Result<(), Fail
 async fn restore(
     file: PathBuf,
     yes: bool,
+    dry_run: bool,
     keyring: KeyringFlags,
     query: RestoreSnapshot,
     context: &Context,
@@ -243,6 +256,30 @@ async fn restore(
     if only.is_none() && !query.keep_zk {
         crate::migration::zk::warn_of_restore(summary.as_ref().map(|all| &all.zookeeper), context)
             .await;
+    }
+    let call = ApiCall::new(Method::POST, ["snapshot", "plan"]).query(&query).file(file.clone());
+    let plan = match context.client.json::<RestorePlan>(call.without_key()).await {
+        // They lack the route, and may close the connection during the upload.
+        Err(failure)
+            if !dry_run && failure.exit != Exit::REFUSED && has_older_servers(context).await =>
+        {
+            warn(
+                "servers before 0.4.0 can't tell what the restore would lose, and also replace topics",
+            );
+            RestorePlan::default()
+        }
+        plan => plan?,
+    };
+    plan.warnings.iter().for_each(|warning| warn(warning));
+    if plan.topics_kept > 0 {
+        let topics = count(plan.topics_kept, "topic", "topics");
+        note(&format!(
+            "note: the restore leaves {topics} with messages and subscriptions unchanged; \
+             --replace-topics returns them to the snapshot"
+        ));
+    }
+    if dry_run {
+        return context.output.value(&plan, || "dry run: nothing was changed".to_owned());
     }
     if !yes {
         let whole = if query.keep_zk {
@@ -276,6 +313,12 @@ async fn restore(
     }
     warn_of_lost(&reply.lost_secrets);
     Ok(())
+}
+
+async fn has_older_servers(context: &Context) -> bool {
+    let servers = context.client.json::<Page<ServerRow>>(ApiCall::get(["servers"])).await;
+    servers
+        .is_ok_and(|all| all.items.iter().any(|one| one.version.is_some() && one.format < Some(4)))
 }
 
 fn confirm(

@@ -94,10 +94,18 @@ enum TopicVerb {
         #[arg(long, value_name = "N")]
         seq: Option<u64>,
     },
-    /// Remove all messages of a topic
+    /// Show or set the cluster's limit for the messages of all projects
+    Limit {
+        /// For example 2Gi; each server needs twice that in memory
+        size: Option<String>,
+    },
+    /// Remove all messages of a topic, or the dead letters of a subscription
     Purge {
         #[command(flatten)]
         target: TopicRef,
+        /// Only the dead letters of this subscription
+        #[arg(long, value_name = "NAME")]
+        dead: Option<String>,
         /// Don't ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -106,7 +114,7 @@ enum TopicVerb {
     Rm {
         #[command(flatten)]
         target: TopicRef,
-        /// Only this subscription
+        /// Only this subscription; the owner removes that of another project as PROJECT/NAME
         #[arg(long = "as", value_name = "NAME")]
         subscription: Option<String>,
         /// Don't ask for confirmation
@@ -193,6 +201,7 @@ async fn dispatch(verb: TopicVerb, context: &Context) -> Result<(), Failure> {
     let (call, done) = match verb {
         TopicVerb::Ls { project } => return show::list(context, project.name()).await,
         TopicVerb::Status(target) => return show::status(context, &target).await,
+        TopicVerb::Limit { size } => return show::limit(context, size).await,
         TopicVerb::Publish(args) => return messages::publish(context, args).await,
         TopicVerb::Consume(args) => return messages::consume(context, args).await,
         TopicVerb::Tail(args) => return messages::tail(context, args).await,
@@ -237,7 +246,14 @@ async fn dispatch(verb: TopicVerb, context: &Context) -> Result<(), Failure> {
                 format!("revoked {rights} from {from}{lost}"),
             )
         }
-        TopicVerb::Purge { target, yes } => {
+        TopicVerb::Purge { target, dead: Some(name), yes } => {
+            confirm(yes, &format!("This removes the dead letters of subscription {name}."))?;
+            let call = target.on_subscription(Method::DELETE, "dead-letters", &name);
+            let done: MessageCount = context.client.json(call).await?;
+            let letters = count(done.count, "dead letter", "dead letters");
+            return context.output.value(&done, || format!("removed {letters} of {name}"));
+        }
+        TopicVerb::Purge { target, dead: None, yes } => {
             confirm(yes, &format!("This removes all messages of {}.", target.topic))?;
             (target.as_owner(Method::POST, Some("purge")), format!("purged topic {}", target.topic))
         }

@@ -33,6 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(put_subscription, Subscribe, Topic, Body),
     route!(remove_subscription, Subscribe, Topic, Body),
     route!(redrive, Subscribe, Topic, Body),
+    route!(remove_dead_letters, Subscribe, Topic, Body),
 ];
 
 fn own_topic(caller: &Caller, name: &str, query: &ProjectWrite) -> Result<TopicId, Problem> {
@@ -233,7 +234,8 @@ pub(super) async fn put_subscription(
     .await?)
 }
 
-/// Removes a subscription with its dead letters.
+/// Removes a subscription with its dead letters. The topic's owner can name that of another project
+/// as `PROJECT/NAME`.
 #[utoipa::path(
     delete, path = "/v1/topics/{name}/subscription", tag = "topics",
     params(("name" = String, Path, description = "`NAME` or `NAME@PROJECT`"), SubscriptionQuery, WriteHeaders),
@@ -247,7 +249,16 @@ pub(super) async fn remove_subscription(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, ProblemResponse> {
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
-    let subscription = access.subscription(query.subscription.as_deref())?;
+    let subscription = match query.subscription.as_deref().and_then(|text| text.split_once('/')) {
+        None => access.subscription(query.subscription.as_deref())?,
+        Some((project, own_name)) => {
+            let by: ProjectName = convert::parse("subscription", project)?;
+            if by != access.by {
+                TopicAccess::new(&caller, Verb::Write, &name, query.project.as_deref())?;
+            }
+            TopicAccess { by, ..access.clone() }.subscription(Some(own_name))?
+        }
+    };
     Ok(apply(
         &context,
         &caller,
@@ -275,8 +286,36 @@ pub(super) async fn redrive(
     let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
     let subscription = access.any_subscription(query.subscription.as_deref())?;
     let change = TopicChange::Redrive { topic: access.topic, subscription, seq: given.seq };
-    match context.propose(&caller, key, change.into()).await?.reply {
+    Ok(apply_and_count(&context, &caller, key, change).await?)
+}
+
+/// Removes the dead letters of a subscription.
+#[utoipa::path(
+    delete, path = "/v1/topics/{name}/dead-letters", tag = "topics",
+    params(("name" = String, Path, description = "`NAME` or `NAME@PROJECT`"), SubscriptionQuery, WriteHeaders),
+    responses((status = 200, body = MessageCount)),
+)]
+pub(super) async fn remove_dead_letters(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<String>,
+    Params(query): Params<SubscriptionQuery>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<Json<MessageCount>, ProblemResponse> {
+    let access = TopicAccess::new(&caller, Verb::Subscribe, &name, query.project.as_deref())?;
+    let subscription = access.any_subscription(query.subscription.as_deref())?;
+    let change = TopicChange::Discard { topic: access.topic, subscription };
+    Ok(apply_and_count(&context, &caller, key, change).await?)
+}
+
+async fn apply_and_count(
+    context: &Context,
+    caller: &Caller,
+    key: Option<String>,
+    change: TopicChange,
+) -> Result<Json<MessageCount>, Problem> {
+    match context.propose(caller, key, change.into()).await?.reply {
         Reply::Written { count } => Ok(Json(MessageCount { count: count.into() })),
-        _ => Err(Problem::internal("unexpected reply to a redrive (bug)").into()),
+        _ => Err(Problem::internal("unexpected reply to a change of dead letters (bug)")),
     }
 }

@@ -16,7 +16,7 @@ use crate::model::resources::ByteSize;
 use crate::model::subject;
 use crate::model::time::Millis;
 use crate::model::topic::{
-    Message, Receipt, Settlement, StartAt, StoredMessage, SubscriptionSpec, TopicSpec,
+    Message, Receipt, Settlement, StartAt, StoredMessage, SubscriptionSpec, TopicSpec, UNLIMITED,
 };
 use crate::server::topics::Pull;
 use crate::view::topic::{
@@ -55,6 +55,7 @@ pub(super) fn topic_spec(mut spec: TopicSpec, given: TopicSettings) -> Result<To
             )));
         }
         spec.size = size.0;
+        spec.metadata.remove(UNLIMITED);
     }
     spec.on_full = optional("on_full", given.on_full)?.unwrap_or(spec.on_full);
     spec.retention = optional("retention", given.retention)?.unwrap_or(spec.retention);

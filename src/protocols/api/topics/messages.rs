@@ -72,8 +72,12 @@ pub(super) async fn queue_messages(
     access: &TopicAccess,
     request: PublishRequest,
 ) -> Result<Vec<Pending<PublishAck>>, Problem> {
-    let mut pending = Vec::new();
-    for message in convert_all("messages", request.messages, convert::message)? {
+    let (count, mut pending) = (request.messages.len() as u64, Vec::new());
+    let messages =
+        convert_all("messages", request.messages, convert::message).inspect_err(|why| {
+            context.topics.count_refused(&access.by, &access.topic, count, &why.detail);
+        })?;
+    for message in messages {
         pending.push(context.topics.publish(&access.by, &access.topic, message).await);
     }
     Ok(pending)

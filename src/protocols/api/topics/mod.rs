@@ -3,6 +3,7 @@
 
 mod change;
 mod convert;
+mod limit;
 mod messages;
 mod read;
 mod socket;
@@ -13,7 +14,7 @@ use crate::model::name::ProjectName;
 use crate::model::topic::{SubscriptionId, TopicId};
 
 pub(crate) const RESOURCES: crate::http::routes::Resources =
-    &[change::ROUTES, messages::ROUTES, read::ROUTES, socket::ROUTES];
+    &[change::ROUTES, limit::ROUTES, messages::ROUTES, read::ROUTES, socket::ROUTES];
 
 /// A topic, and the project in which the caller has a permission for it.
 #[derive(Debug, Clone)]
@@ -62,7 +63,8 @@ impl TopicAccess {
         let name = required(name)?;
         if name.starts_with("job.") {
             return Err(Problem::invalid(
-                "subscription: job.NAME belongs to a trigger; change the job, or use another name",
+                "subscription: job.NAME belongs to a trigger; change the job or revoke its grant, \
+                 or use another name",
             ));
         }
         Ok(SubscriptionId::new(&self.by, name)?)

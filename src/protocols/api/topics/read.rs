@@ -11,28 +11,51 @@ use crate::http::routes::{Route, route};
 use crate::model::access::Verb;
 use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
-use crate::model::topic::{OnFull, TopicId};
+use crate::model::topic::{TopicId, TopicRetention};
 use crate::page;
-use crate::state::topics::Topic;
+use crate::state::topics::{Topic, TopicLimit};
 use crate::view::Page;
 use crate::view::query::{ListJobs, ProjectRead};
-use crate::view::topic::{SubscriptionRow, TopicRow};
+use crate::view::topic::{SubscriptionRow, TopicBound, TopicRow};
 
 pub(crate) const ROUTES: &[Route] =
     &[route!(list_topics, Read, Topic, List), route!(read_topic, Read, Topic, Body)];
 
-/// From here on, a topic that rejects when it is full has a warning.
-const NEARLY_FULL_PERCENT: u64 = 90;
+fn limit_name(limit: TopicLimit) -> &'static str {
+    match limit {
+        TopicLimit::Quota => "the project's quota",
+        TopicLimit::Cluster => "the project's part of the cluster's limit",
+    }
+}
 
-fn topic_row(topic: &Topic, scope: &ProjectScope, now: Timestamp) -> TopicRow {
-    let is_shown =
-        |project: &ProjectName| scope.includes(&topic.id.project) || scope.includes(project);
+fn topic_row(
+    state: &crate::state::State,
+    topic: &Topic,
+    scope: &ProjectScope,
+    now: Timestamp,
+) -> TopicRow {
+    let owner = &topic.id.project;
+    let is_shown = |project: &ProjectName| scope.includes(owner) || scope.includes(project);
     let (spec, mut warnings, mut subscriptions) = (&topic.spec, Vec::new(), Vec::new());
-    let by_count = spec.max_messages.map_or(0, |max| topic.count() * 100 / max.max(1));
-    let percent = by_count.max(topic.bytes() * 100 / spec.size.max(1));
-    if spec.on_full == OnFull::Reject && percent >= NEARLY_FULL_PERCENT {
+    if let Some(percent) = topic.nearly_full() {
         warnings.push(format!("{percent}% full; messages that don't fit are refused"));
     }
+    let (left, set_by) = state.topic_bytes_left(owner);
+    let limit = Some(topic.bytes() + left)
+        .filter(|bytes| *bytes < topic.max_bytes() && scope.includes(owner));
+    let guests = topic.grants.keys().filter(|project| scope.includes(project));
+    for project in limit.map(|_| owner).into_iter().chain(guests) {
+        if let Some((limit, percent)) = state.nearly_full_of_messages(project) {
+            let name = limit_name(limit);
+            warnings.push(format!(
+                "{project} has used {percent}% of {name}; beyond it, its messages are refused"
+            ));
+        }
+    }
+    if let Some(last) = topic.recent_refusals(now).filter(|last| is_shown(&last.by)) {
+        warnings.push(format!("messages were refused ({} in all); {}", last.count, last.reason));
+    }
+    let last_refusal = topic.refusals.as_ref().filter(|last| is_shown(&last.by));
     for one in topic.subscriptions().filter(|one| is_shown(&one.id.project)) {
         if one.dead() > 0 {
             let plural = if one.dead() == 1 { "" } else { "s" };
@@ -42,13 +65,21 @@ fn topic_row(topic: &Topic, scope: &ProjectScope, now: Timestamp) -> TopicRow {
                 one.dead()
             ));
         }
+        if spec.retention == TopicRetention::WorkQueue
+            && one.spec.is_jetstream
+            && topic
+                .subscriptions()
+                .any(|other| other.id != one.id && other.spec.overlaps(&one.spec))
+        {
+            warnings.push(format!("another subscription also gets the tasks of {}", one.id));
+        }
         subscriptions.push(SubscriptionRow {
             project: one.id.project.to_string(),
             name: one.id.name.to_string(),
             filters: one.spec.filters.clone(),
             ack_wait: one.spec.ack_wait.to_string(),
             max_deliver: one.spec.max_deliver,
-            backlog: one.backlog(),
+            backlog: topic.backlog_of(one),
             in_flight: one.in_flight(),
             delayed: one.delayed(),
             acked: one.acked,
@@ -64,11 +95,16 @@ fn topic_row(topic: &Topic, scope: &ProjectScope, now: Timestamp) -> TopicRow {
         messages: topic.count(),
         bytes: topic.bytes(),
         size: spec.size,
+        limit: limit.map(|bytes| TopicBound { bytes, set_by: limit_name(set_by).to_owned() }),
         keep: spec.keep.map(|keep| keep.to_string()),
         on_full: spec.on_full.to_string(),
         retention: spec.retention.to_string(),
         last_seq: topic.last_seq,
         dropped: topic.dropped,
+        refused: topic.refusals.as_ref().map_or(0, |all| all.count),
+        last_refusal: last_refusal
+            .map(|last| format!("{}, from {}: {}", last.at.to_rfc3339(), last.by, last.reason)),
+        skipped: topic.skipped,
         grants: grants
             .map(|(to, can)| (to.to_string(), can.iter().map(ToString::to_string).collect()))
             .collect(),
@@ -100,7 +136,7 @@ pub(super) async fn list_topics(
             .filter(|one| {
                 listed.includes(&one.id.project) || one.grants.keys().any(|to| listed.includes(to))
             })
-            .map(|one| (&one.id, topic_row(one, &listed, now)));
+            .map(|one| (&one.id, topic_row(&view.state, one, &listed, now)));
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
     .await?)
@@ -123,6 +159,11 @@ pub(super) async fn read_topic(
     let view = context.view(query.consistency).await?;
     let found = view.state.topics().get(&topic).filter(|found| found.is_visible_to(&by));
     let found = found.ok_or_else(|| Problem::not_found("topic", &topic))?;
-    let row = topic_row(found, &ProjectScope::Only([by].into()), context.consensus.state_time());
+    let row = topic_row(
+        &view.state,
+        found,
+        &ProjectScope::Only([by].into()),
+        context.consensus.state_time(),
+    );
     Ok(Indexed(view.applied_index, row))
 }

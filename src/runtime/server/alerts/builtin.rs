@@ -192,6 +192,24 @@ pub const RULES: &[BuiltinRule] = {
             "a subscription has dead letters",
         ),
         warning(
+            "TopicNearlyFull",
+            60,
+            State(topics::nearly_full),
+            "a topic that refuses when it is full is at 80%",
+        ),
+        warning(
+            "TopicQuotaNearlyFull",
+            60,
+            State(topics::nearly_full_projects),
+            "a project has used 80% of its bytes for messages",
+        ),
+        warning(
+            "TopicRefusedMessages",
+            0,
+            State(topics::refusing),
+            "a topic has not stored a message",
+        ),
+        warning(
             "TopicUnavailable",
             300,
             State(topics::unavailable),

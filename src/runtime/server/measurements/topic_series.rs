@@ -20,7 +20,7 @@ pub(super) fn groups(state: &State, now: Timestamp) -> Vec<SampleGroup> {
             let own = ("subscription", one.id.name.to_string());
             let mut group =
                 SampleGroup::new([(PROJECT, one.id.project.to_string()), own, name.clone()]);
-            group.add(TOPIC_BACKLOG, one.backlog() as f64);
+            group.add(TOPIC_BACKLOG, topic.backlog_of(one) as f64);
             group.add(TOPIC_OLDEST_AGE, topic.oldest_age(one, now).0 as f64 / 1000.0);
             group.add(TOPIC_DEAD_LETTERS, one.dead() as f64);
             groups.push(group);

@@ -54,6 +54,12 @@ pub fn of(command: &Command) -> Value {
         Command::RestoreCommit { length, checksum, keep_zk } => {
             with(snapshot(*length, *checksum), json!({ "keep_zk": flag(*keep_zk) }))
         }
+        Command::Restore { length, checksum, options } => with(snapshot(*length, *checksum), json!({
+            "project": options.project,
+            "keep_zk": flag(options.keep_zk),
+            "without_keyring": flag(options.without_keys),
+            "replace_topics": flag(options.replace_topics),
+        })),
         Command::SetTime { from, to } => json!({ "from": Time(*from), "to": Time(*to) }),
         Command::ImportZk { step, .. } => import(step),
         Command::ChangeProject { project: name, change } => {

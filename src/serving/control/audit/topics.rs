@@ -20,9 +20,11 @@ impl AuditDetails for TopicChange {
             }
             Self::Subscribe { topic, subscription, .. }
             | Self::Unsubscribe { topic, subscription }
+            | Self::Discard { topic, subscription }
             | Self::Redrive { topic, subscription, .. } => {
                 (topic, json!({ "subscription": subscription.to_string() }))
             }
+            Self::SetLimit { bytes } => return json!({ "size": bytes }),
             Self::Batch { .. } | Self::Maintain { .. } => return Value::Null,
         };
         details["topic"] = topic.to_string().into();

@@ -1,4 +1,4 @@
-//! `orch topic ls` and `status`, and the warnings about topics in `orch status`.
+//! `orch topic ls`, `status` and `limit`, and the warnings about topics in `orch status`.
 
 use reqwest::Method;
 
@@ -11,7 +11,7 @@ use crate::model::time::Millis;
 use crate::output::format::{bytes, or_dash, share};
 use crate::output::{self, Cell};
 use crate::view::query::ProjectRead;
-use crate::view::topic::TopicRow;
+use crate::view::topic::{MessageLimitRow, MessageLimitSettings, TopicRow};
 
 async fn topics(context: &Context, project: Option<String>) -> Result<Vec<TopicRow>, Failure> {
     let query = ProjectRead { project, consistency: context.consistency };
@@ -34,7 +34,11 @@ pub(super) async fn list(context: &Context, project: Option<String>) -> Result<(
         vec![
             format!("{}/{}", row.project, row.name).into(),
             Cell::number(row.messages),
-            share(bytes(row.bytes), bytes(row.size)).into(),
+            share(
+                bytes(row.bytes),
+                bytes(row.limit.as_ref().map_or(row.size, |limit| limit.bytes)),
+            )
+            .into(),
             Cell::number(row.subscriptions.len()),
             Cell::number(row.subscriptions.iter().map(|one| one.backlog).sum::<u64>()),
             Cell::number(row.subscriptions.iter().map(|one| one.dead).sum::<u64>()),
@@ -48,11 +52,24 @@ pub(super) async fn status(context: &Context, target: &TopicRef) -> Result<(), F
         context.client.json(target.request(Method::GET, None, None).query(&query)).await?;
     let grants: Vec<_> =
         row.grants.iter().map(|(to, can)| format!("{to} ({})", can.join(", "))).collect();
+    let limit = match &row.limit {
+        Some(limit) => format!("{} (set by {}), then reject", bytes(limit.bytes), limit.set_by),
+        None => format!("{}, then {}", bytes(row.size), row.on_full),
+    };
+    let skipped = Some(row.skipped).filter(|count| *count > 0);
+    let skipped =
+        skipped.map(|count| format!(", {count} without a subscription")).unwrap_or_default();
+    let last =
+        row.last_refusal.as_ref().map(|last| format!("; last at {last}")).unwrap_or_default();
     let mut lines = vec![
         format!("Topic      {}/{}", row.project, row.name),
         format!("Subjects   {}", row.subjects.join(", ")),
-        format!("Messages   {} stored, {} dropped unacknowledged", row.messages, row.dropped),
-        format!("Size       {} of {}, then {}", bytes(row.bytes), bytes(row.size), row.on_full),
+        format!(
+            "Messages   {} stored, {} dropped unacknowledged{skipped}",
+            row.messages, row.dropped
+        ),
+        format!("Refused    {}{last}", row.refused),
+        format!("Size       {} of {limit}", bytes(row.bytes)),
         format!("Keep       {}", row.keep.as_deref().unwrap_or("forever")),
         format!("Retention  {}", row.retention),
         format!("Grants     {}", or_dash(grants.join(", "))),
@@ -73,4 +90,18 @@ pub(super) async fn status(context: &Context, target: &TopicRef) -> Result<(), F
     context.output.value(&row, || lines.join("\n"))?;
     row.warnings.iter().for_each(|warning| output::warn(warning));
     Ok(())
+}
+
+pub(super) async fn limit(context: &Context, size: Option<String>) -> Result<(), Failure> {
+    let call = match size {
+        Some(size) => {
+            ApiCall::new(Method::PUT, ["topic-limit"]).json(&MessageLimitSettings { size })?
+        }
+        None => ApiCall::get(["topic-limit"]),
+    };
+    let row: MessageLimitRow = context.client.json(call).await?;
+    let [used, size, from, share] = [row.used, row.size, row.nearly_full, row.share].map(bytes);
+    context.output.value(&row, || {
+        format!("messages use {used} of {size}; from {from} on, a project can grow only to {share}")
+    })
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{Scenario, web};
-use crate::model::topic::{TopicId, TopicSpec};
+use crate::model::topic::{Message, TopicId, TopicSpec};
 use crate::state::Command;
 use crate::state::runs::RunChange;
-use crate::state::topics::{PutMode, TopicChange};
+use crate::state::topics::{PutMode, TopicChange, TopicOp};
 
 #[test]
 fn a_missing_topic_an_old_message_and_a_dead_letter_each_fire() {
@@ -33,4 +33,31 @@ fn a_missing_topic_an_old_message_and_a_dead_letter_each_fire() {
     s.submit("v2", &format!("inputs: {{ size: number }}\n{trigger}"));
     s.quiet("TopicBacklogOld");
     s.fires("TopicDeadLetters");
+}
+
+#[test]
+fn a_filling_topic_and_project_fire_before_a_refusal_does() {
+    let mut s = Scenario::new(&["n1"]);
+    let topic = TopicId::new(&web().project, "a").unwrap();
+    let spec = TopicSpec { max_messages: Some(5), ..TopicSpec::named("a") }.into();
+    s.apply(TopicChange::Put { topic: topic.clone(), spec, mode: PutMode::Create }.into());
+    s.apply(TopicChange::SetLimit { bytes: 1 << 20 }.into());
+    let publish = |count| {
+        let op = TopicOp::Publish(
+            Message { body: vec![0; 200_000].into(), ..Message::default() }.into(),
+        );
+        TopicChange::Batch { by: web().project, groups: vec![(topic.clone(), vec![op; count])] }
+            .into()
+    };
+    s.apply(publish(3));
+    s.quiet("TopicNearlyFull");
+    s.quiet("TopicQuotaNearlyFull");
+    s.apply(publish(1));
+    s.fires("TopicNearlyFull");
+    s.fires("TopicQuotaNearlyFull");
+    s.quiet("TopicRefusedMessages");
+    s.apply(publish(1));
+    s.fires("TopicRefusedMessages");
+    s.wait(1000);
+    s.quiet("TopicRefusedMessages");
 }
