@@ -2168,6 +2168,34 @@ export interface components {
              */
             count: number;
         };
+        /** @description The cluster's limit for messages, in bytes. */
+        MessageLimitRow: {
+            /**
+             * Format: int64
+             * @description The use from which a project gets only its share.
+             */
+            nearly_full: number;
+            /**
+             * Format: int64
+             * @description The share of each project.
+             */
+            share: number;
+            /**
+             * Format: int64
+             * @description The limit.
+             */
+            size: number;
+            /**
+             * Format: int64
+             * @description What all projects use.
+             */
+            used: number;
+        };
+        /** @description A new limit of the cluster for messages. */
+        MessageLimitSettings: {
+            /** @description For example `2Gi`. A lower one removes no message. */
+            size: string;
+        };
         /** @description Messages that were read without consuming them. */
         MessageList: {
             /** @description Oldest first; empty at the end. */
@@ -3614,11 +3642,14 @@ export interface components {
                 };
                 /** @description The age at which messages expire; none: never. */
                 keep?: string | null;
+                /** @description The time, publisher and reason of the last one. */
+                last_refusal?: string | null;
                 /**
                  * Format: int64
                  * @description The last sequence number that was assigned.
                  */
                 last_seq: number;
+                limit?: components["schemas"]["TopicBound"] | null;
                 /**
                  * Format: int64
                  * @description The number of stored messages.
@@ -3630,13 +3661,23 @@ export interface components {
                 on_full: string;
                 /** @description The owning project. */
                 project: string;
-                /** @description `limits` or `work-queue`. */
+                /**
+                 * Format: int64
+                 * @description Messages that were refused, or whose outcome is unknown.
+                 */
+                refused?: number;
+                /** @description `limits`, `work-queue` or `interest`. */
                 retention: string;
                 /**
                  * Format: int64
                  * @description The maximum of `bytes`.
                  */
                 size: number;
+                /**
+                 * Format: int64
+                 * @description With the retention `interest`: messages that were not stored, as no subscription took them.
+                 */
+                skipped?: number;
                 /** @description The patterns of its subjects. */
                 subjects: string[];
                 /** @description By project and name. */
@@ -4831,6 +4872,16 @@ export interface components {
              */
             memory: number;
         };
+        /** @description What a restore would do, apart from ZooKeeper's tree. */
+        RestorePlan: {
+            /**
+             * Format: int64
+             * @description The number of topics that stay as they are now.
+             */
+            topics_kept: number;
+            /** @description What it would lose or repeat, as sentences. */
+            warnings: string[];
+        };
         /** @description The result of restoring a snapshot. */
         RestoreReply: {
             /**
@@ -5861,6 +5912,16 @@ export interface components {
             /** @description Of a login: its user, for example `user:sso/ann`. */
             user?: string | null;
         };
+        /** @description What a topic can reach as things are now. */
+        TopicBound: {
+            /**
+             * Format: int64
+             * @description The maximum of the topic's `bytes`.
+             */
+            bytes: number;
+            /** @description What sets it, in words. */
+            set_by: string;
+        };
         /** @description Rights of another project, to add or to revoke. */
         TopicGrant: {
             /** @description `publish`, `subscribe` or both. */
@@ -5886,11 +5947,14 @@ export interface components {
             };
             /** @description The age at which messages expire; none: never. */
             keep?: string | null;
+            /** @description The time, publisher and reason of the last one. */
+            last_refusal?: string | null;
             /**
              * Format: int64
              * @description The last sequence number that was assigned.
              */
             last_seq: number;
+            limit?: components["schemas"]["TopicBound"] | null;
             /**
              * Format: int64
              * @description The number of stored messages.
@@ -5902,13 +5966,23 @@ export interface components {
             on_full: string;
             /** @description The owning project. */
             project: string;
-            /** @description `limits` or `work-queue`. */
+            /**
+             * Format: int64
+             * @description Messages that were refused, or whose outcome is unknown.
+             */
+            refused?: number;
+            /** @description `limits`, `work-queue` or `interest`. */
             retention: string;
             /**
              * Format: int64
              * @description The maximum of `bytes`.
              */
             size: number;
+            /**
+             * Format: int64
+             * @description With the retention `interest`: messages that were not stored, as no subscription took them.
+             */
+            skipped?: number;
             /** @description The patterns of its subjects. */
             subjects: string[];
             /** @description By project and name. */
@@ -5929,7 +6003,8 @@ export interface components {
              */
             on_full: string | null;
             /**
-             * @description `limits`, or `work-queue` to remove acknowledged messages [default: limits].
+             * @description `limits`; `work-queue` removes acknowledged messages, `interest` also those that no
+             *     subscription takes [default: limits].
              * @default null
              */
             retention: string | null;
