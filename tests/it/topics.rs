@@ -80,14 +80,16 @@ fn a_restore_says_what_it_would_lose(cluster: &Cluster) {
     for line in ["create shop/t", "publish shop/t 1", "consume shop/t --as c --count 0"] {
         orch(cluster, &format!("topic {line}")).ok();
     }
+    cluster.submit("job: w\nproject: shop\ncommand: ['true']\ntrigger: { topic: t }\n");
     orch(cluster, &format!("snapshot save -p shop {file}")).ok();
     orch(cluster, &format!("snapshot inspect {file}")).ok().says(&["1 (1 message)"]);
+    orch(cluster, "stop shop/w --purge").ok();
     for line in ["create shop/new", "publish shop/t 2", "consume shop/t --as c --count 1"] {
         orch(cluster, &format!("topic {line}")).ok();
     }
     let losses = ["removes topics: shop/new", "loses messages: 1 of shop/t", "again to: shop/c"];
     for (flags, code, said, left) in [
-        ("--yes", 0, &["leaves 2 topics"][..], 2),
+        ("--yes", 0, &["leaves 2 topics", "shop/job.w of shop/t (0 of 2 messages)"][..], 2),
         ("--replace-topics", 2, &losses, 2),
         ("--replace-topics --dry-run", 0, &losses, 2),
         ("--replace-topics --yes", 0, &losses, 1),

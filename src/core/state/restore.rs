@@ -248,11 +248,18 @@ impl ApplyContext<'_> {
 
 impl State {
     /// The state that restoring `saved` would give, whatever keys it needs.
-    pub fn after_restore(&self, saved: &Self, options: &RestoreOptions) -> Result<Self, Rejected> {
+    pub fn after_restore(
+        &self,
+        saved: &Self,
+        options: &RestoreOptions,
+        at: Timestamp,
+    ) -> Result<Self, Rejected> {
         let mut after = self.clone();
-        let mut context = ApplyContext::new(&mut after, self.last);
+        let stamp = super::Stamp { at: at.max(self.last.at), ..self.last };
+        let mut context = ApplyContext::new(&mut after, stamp);
         context.restore(saved.clone(), options)?;
         context.follow_up();
+        after.apply_to_completion(stamp, &super::Command::Continue.into());
         Ok(after)
     }
 

@@ -151,12 +151,13 @@ pub(super) async fn plan_restore(
     check_upload(&context, &caller, &headers)?;
     let file = to_bytes(body, RESTORE_BYTES_MAX as usize).await.map_err(incomplete)?;
     let before = context.newest().await?.state;
+    let now = context.consensus.state_time();
     let plan = blocking(&context, move || -> Result<_, Problem> {
         let saved =
             orch_backup::read(&*file).map_err(|error| Problem::invalid(error.to_string()))?;
         drop(file);
         check_topics_stay(&before, &saved, &options)?;
-        Ok(crate::query::restore::plan(&before, &saved, &options)?)
+        Ok(crate::query::restore::plan(&before, &saved, &options, now)?)
     });
     Ok(Json(plan.await??))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use crate::model::time::Timestamp;
 use crate::model::topic::StoredMessage;
 use crate::state::topics::Topic;
 use crate::state::{Rejected, RestoreOptions, State};
@@ -51,7 +52,7 @@ fn job_warnings(before: &State, after: &State) -> [Option<String>; 4] {
     ]
 }
 
-fn topic_warnings(before: &State, after: &State) -> [Option<String>; 5] {
+fn topic_warnings(before: &State, after: &State) -> [Option<String>; 7] {
     let (old, new) = (before.topics(), after.topics());
     let (mut removed, mut rewound) = (Vec::new(), Vec::new());
     for topic in old.all() {
@@ -70,6 +71,16 @@ fn topic_warnings(before: &State, after: &State) -> [Option<String>; 5] {
             }
         }
     }
+    let mut returned = Vec::new();
+    for (topic, known) in new.all().filter_map(|topic| Some((topic, old.get(&topic.id)?))) {
+        for one in topic.subscriptions().filter(|one| known.subscription(&one.id).is_none()) {
+            let (backlog, stored) = (topic.backlog_of(one), topic.count());
+            returned.push(format!("{} of {} ({backlog} of {stored} messages)", one.id, topic.id));
+        }
+    }
+    let projects = after.projects().all().map(|project| &project.name);
+    let full = projects
+        .filter(|name| after.topic_bytes_left(name).0 == 0 && before.topic_bytes_left(name).0 > 0);
     let gone = old.all().map(|topic| &topic.id).filter(|id| new.get(id).is_none());
     let added = new.all().map(|topic| &topic.id).filter(|id| old.get(id).is_none());
     [
@@ -77,7 +88,12 @@ fn topic_warnings(before: &State, after: &State) -> [Option<String>; 5] {
         sentence("loses messages", old.all().filter_map(|topic| missing_messages(topic, after))),
         sentence("removes subscriptions", removed.iter()),
         sentence("delivers acknowledged messages again to", rewound.iter()),
-        sentence("brings back topics, which deliver again what was acknowledged since", added),
+        sentence(
+            "starts subscriptions again, which get only so many of the stored messages",
+            returned.iter(),
+        ),
+        sentence("brings back topics as they were saved; check their grants", added),
+        sentence("leaves projects without quota for new messages", full),
     ]
 }
 
@@ -86,8 +102,9 @@ pub fn plan(
     before: &State,
     saved: &State,
     options: &RestoreOptions,
+    now: Timestamp,
 ) -> Result<RestorePlan, Rejected> {
-    let after = before.after_restore(saved, options)?;
+    let after = before.after_restore(saved, options, now)?;
     let only = options.project.as_ref().or(saved.only_project());
     let is_covered = |topic: &Topic| only.is_none_or(|only| topic.id.project == *only);
     let left_out = saved.topics().all().filter(|topic| {

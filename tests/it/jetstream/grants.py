@@ -35,6 +35,10 @@ async def main(url, *tokens):
     await connections[1].subscribe("_INBOX.p")
     await connections[1].flush()
     await js.add_stream(name="big")
+    await js.add_consumer("big", durable_name="all", ack_policy="all")
+    for body in (b"lost", b"later"):
+        await js.publish("big", body)
+    await (await js.pull_subscribe_bind("all", "big")).fetch(1, 30)
     await connections[0].publish("big", bytes(300_000))
     await connections[0].publish("big", b"", headers={"Nats-TTL": "1s"})
     await refused(js.create_key_value(bucket="b"), 400, "use variables")

@@ -61,6 +61,8 @@ fn clients_get_the_same_results_as_from_nats_server() {
         assert_eq!(run_script(script, &authority, &[&own, &admin]), expected, "{script}");
     }
     run_script("grants.py", &authority, &[&own, &developer, &viewer]);
+    // With ack_policy all, another server does not pass over what may never have arrived.
+    assert_eq!(orch("topic consume billing/big --as all --count 1").stdout, "lost\n");
     wait_until("plain publishes to be counted as refused", LONG, || {
         let row = cluster.http("s1").get("/v1/topics/big@billing").ok().value();
         if row["refused"] == 2 { Ok(()) } else { Err(row.to_string()) }

@@ -374,9 +374,6 @@ impl ApplyContext<'_> {
         if rights.contains(&TopicRight::Subscribe) {
             topic.retain_subscriptions(|one| one.id.project != *from);
         }
-        if rights.contains(&TopicRight::Publish) {
-            topic.publishers.remove(from);
-        }
         self.store_topic(topic);
         Ok(())
     }

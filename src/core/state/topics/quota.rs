@@ -50,8 +50,8 @@ impl Publishers {
         self.since.entry(project.clone()).or_insert(seq);
     }
 
-    /// Leaves a project's messages to the owner, as it has lost its grant.
-    pub(super) fn remove(&mut self, project: &ProjectName) {
+    /// Leaves a project's messages to the owner, as it is deleted.
+    fn remove(&mut self, project: &ProjectName) {
         self.since.remove(project);
         self.bytes.remove(project);
     }
@@ -244,7 +244,7 @@ impl State {
         } else {
             format!(
                 "the cluster's limit of {max} for messages is nearly reached, and project {project} \
-                 has used its share of {}; remove some, or raise the limit: orch topic limit SIZE",
+                 would exceed its share of {}; remove some, or raise the limit: orch topic limit SIZE",
                 ByteSize(limit.share() >> 10 << 10)
             )
         })

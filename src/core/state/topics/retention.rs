@@ -65,7 +65,9 @@ impl Topic {
         };
         if let Some(seq) = next {
             self.sweep_from = Some(seq + 1);
+            let is_acked = self.acked.contains(&seq);
             self.remove_if_done(seq, now, work);
+            self.dropped += u64::from(!is_acked && self.message(seq).is_none());
         }
         true
     }

@@ -182,6 +182,18 @@ impl Topic {
         subscription.backlog() + self.count_after(subscription.scanned)
     }
 
+    /// The receipts of a subscription's deliveries in flight, by sequence number.
+    pub fn receipts(&self, subscription: &Subscription) -> Vec<Receipt> {
+        let receipts = subscription.index.in_flight.iter().filter_map(|&seq| {
+            Some(Receipt {
+                seq,
+                delivery: subscription.open.get(&seq)?.delivery,
+                at: self.message(seq)?.at,
+            })
+        });
+        receipts.collect()
+    }
+
     /// For how long the first message that is ready or in flight has been due.
     pub fn oldest_age(&self, subscription: &Subscription, now: Timestamp) -> Millis {
         let first = [subscription.index.ready.get_min(), subscription.index.in_flight.get_min()];

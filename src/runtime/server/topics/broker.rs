@@ -1,7 +1,8 @@
 //! The handle for publishing and consuming. Callers check the token's permission in the acting
 //! project; the state checks that project's grant.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -9,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::queues::{OpQueues, no_reply};
+use super::queues::{OpQueues, lock, no_reply};
 use super::refusals::RefusalCounter;
 use super::timers::TopicTimers;
 use super::waiters::{PullClaim, TopicWatcher, WaitGroup, WaitGroups};
@@ -72,6 +73,14 @@ pub struct Delivery {
     pub pending: u64,
 }
 
+/// What this server knows of a subscription with `ack_all`.
+#[derive(Debug, Clone, Copy, Default)]
+struct LastPull {
+    /// The number of the last delivery that it has passed on.
+    delivery: u64,
+    has_succeeded: bool,
+}
+
 /// Publishes and consumes through this server. Clones share its queues.
 #[derive(Debug, Clone)]
 pub struct Broker {
@@ -79,6 +88,7 @@ pub struct Broker {
     queues: Arc<OpQueues>,
     groups: Arc<WaitGroups>,
     refusals: Arc<RefusalCounter>,
+    last_pulls: Arc<Mutex<BTreeMap<(TopicId, SubscriptionId), LastPull>>>,
     stop: CancellationToken,
 }
 
@@ -90,7 +100,7 @@ impl Broker {
         supervisor.spawn(TopicTimers(consensus.clone()));
         let refusals = Arc::new(RefusalCounter::new(consensus.clone()));
         let queues = Arc::new(OpQueues::new(consensus.clone(), refusals.clone()));
-        Self { consensus, queues, groups, refusals, stop }
+        Self { consensus, queues, groups, refusals, last_pulls: Arc::default(), stop }
     }
 
     /// This server's state, which may lag behind.
@@ -266,7 +276,7 @@ impl Broker {
         let (reply, result) = oneshot::channel();
         let (confirm, confirmation) = oneshot::channel::<()>();
         tokio::spawn(async move {
-            let deliveries = broker.lease(&topic, &subscription, pull).await;
+            let deliveries = broker.lease_without_gap(&topic, &subscription, pull).await;
             drop(claim);
             let taken = deliveries.as_deref().unwrap_or_default();
             let receipts: Vec<Receipt> = taken.iter().map(|one| one.receipt).collect();
@@ -280,6 +290,70 @@ impl Broker {
         let deliveries = result.await.map_err(|_| no_reply())?;
         let _ = confirm.send(());
         deliveries
+    }
+
+    /// With `ack_all`, the next ack would also cover deliveries that were lost with the reply to a
+    /// pull, or with another server. So the first pull here, and one after a failure, releases them.
+    async fn lease_without_gap(
+        &self,
+        topic: &TopicId,
+        id: &SubscriptionId,
+        pull: Pull,
+    ) -> Result<Vec<Delivery>, TopicError> {
+        if !self.state().topics().subscription(topic, id)?.1.spec.ack_all {
+            return self.lease(topic, id, pull).await;
+        }
+        let key = (topic.clone(), id.clone());
+        let leased = self.lease_after(&key, pull).await;
+        let (state, mut all) = (self.state(), lock(&self.last_pulls));
+        if !all.contains_key(&key) {
+            all.retain(|(topic, id), _| state.topics().subscription(topic, id).is_ok());
+        }
+        let last = all.entry(key).or_default();
+        match leased.as_ref().map(|deliveries| deliveries.last()) {
+            Ok(Some(one)) => {
+                *last = LastPull { delivery: one.receipt.delivery, has_succeeded: true }
+            }
+            Ok(None) => {}
+            Err(_) => last.has_succeeded = false,
+        }
+        leased
+    }
+
+    /// Looks for a gap only after the lease, which the log orders behind any lost one.
+    async fn lease_after(
+        &self,
+        key @ (topic, id): &(TopicId, SubscriptionId),
+        pull: Pull,
+    ) -> Result<Vec<Delivery>, TopicError> {
+        let deliveries = self.lease(topic, id, pull).await?;
+        let last = lock(&self.last_pulls).get(key).copied().unwrap_or_default();
+        let Some(first) = deliveries.first().filter(|_| !last.has_succeeded) else {
+            return Ok(deliveries);
+        };
+        let mut receipts = self
+            .state()
+            .topics()
+            .subscription(topic, id)
+            .map(|(topic, one)| topic.receipts(one))?;
+        // A subscription that was created again counts from 1.
+        let known = if last.delivery < first.receipt.delivery { last.delivery } else { 0 };
+        receipts.retain(|one| one.delivery > known);
+        if receipts.iter().all(|one| one.delivery >= first.receipt.delivery) {
+            return Ok(deliveries);
+        }
+        let mut released = Vec::new();
+        for receipt in receipts {
+            released.push(self.settle(topic, id, receipt, Settlement::Release).await);
+        }
+        for one in released {
+            if let Err(error) = one.await
+                && error.kind != TopicErrorKind::StaleReceipt
+            {
+                return Err(error);
+            }
+        }
+        self.lease(topic, id, pull).await
     }
 
     async fn lease(

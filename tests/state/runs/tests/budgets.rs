@@ -280,7 +280,7 @@ fn what_a_project_has_spent_stays_spent_after_a_restore() {
     let saved = played.state.clone();
     let [attempt] = played.place_as(["a"]);
     spend(&mut played, attempt, AllocStatus::Complete, "cost=4");
-    let restored = played.state.after_restore(&saved, &Default::default()).unwrap();
+    let restored = played.state.after_restore(&saved, &Default::default(), played.now).unwrap();
     let id = AccountId::Project(ProjectName::default(), BudgetPeriod::Day);
     assert_eq!(
         restored.budgets().account(&id, played.now).spent.to_string(),

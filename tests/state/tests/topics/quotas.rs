@@ -61,9 +61,12 @@ fn a_publisher_uses_its_own_quota_and_its_refusals_are_counted() {
         let mut shop = Shop::in_format(format, plain(), once());
         shop.apply(quota("shop", 100_000));
         let_billing_publish(&mut shop);
+        shop.apply(quota("billing", 100_000));
         shop.apply(publishes("billing", 20, 10_000));
         shop.reload();
         assert_eq!(shop.topic().refusals.as_ref().map(|all| all.count), refused);
+        let rights = [TopicRight::Publish].into();
+        shop.apply(TopicChange::Revoke { topic: topic(), from: project("billing"), rights }.into());
         let large = Message { body: vec![0; 10_000].into(), ..Message::default() };
         assert_eq!(shop.publish(large).is_ok(), format == FOURTH);
     }

@@ -95,6 +95,6 @@ fn work_is_bounded_for_a_new_filter_a_limit_of_subjects_and_lost_interest() {
     ] {
         let mut shop = Shop(full.0.clone());
         shop.apply(change);
-        assert_eq!(shop.topic().count(), left);
+        assert_eq!((shop.topic().count(), shop.topic().dropped), (left, 10_001 - left));
     }
 }
