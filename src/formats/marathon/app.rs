@@ -129,11 +129,15 @@ pub(super) fn draft(
     let mut placement = PlacementDraft::default();
     placement.constraints(fields.list("constraints", notes), notes);
     placement.roles(&mut fields, notes);
-    let alone = ports.fixed() || volumes.local;
     add_policies(
         &mut fields,
         placement,
-        UpdateContext { instances, one_per_host: alone, grace },
+        UpdateContext {
+            instances,
+            has_fixed_port: ports.fixed(),
+            has_local_data: volumes.local,
+            grace,
+        },
         &mut draft,
         notes,
     );

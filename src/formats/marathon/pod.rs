@@ -112,7 +112,12 @@ pub(super) fn draft(
         let why = "those without an image are on the host's network, and don't share localhost with the others";
         notes.essential("containers", "", why, "give each an image, or use the network mode host");
     }
-    let here = UpdateContext { instances: draft.replicas, one_per_host: fixed || local, grace };
+    let here = UpdateContext {
+        instances: draft.replicas,
+        has_fixed_port: fixed,
+        has_local_data: local,
+        grace,
+    };
     scheduling(&mut fields, here, &mut draft, notes);
     fields.report_lost("executorResources", notes, "orch has no executors", "no action needed");
     fields.report_lost(

@@ -16,8 +16,10 @@ const PROGRESS_DEADLINE_MIN: f64 = 300.0;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct UpdateContext {
     pub(super) instances: u64,
-    /// Two replicas can't run on the same host, because of a fixed port or data on the node.
-    pub(super) one_per_host: bool,
+    /// A replacement can start first only on another node.
+    pub(super) has_fixed_port: bool,
+    /// A replacement needs the data of the replica that it replaces.
+    pub(super) has_local_data: bool,
     /// How long a replica may take to start, in seconds.
     pub(super) grace: f64,
 }
@@ -40,17 +42,12 @@ pub(super) fn update(
     let kept = (count * least).ceil();
     let more = (count * over).floor();
     let mut update = Map::new();
-    let stop_first = here.one_per_host || (more < 1.0 && kept < count);
+    let stop_first = here.has_local_data || (kept < count && (more < 1.0 || here.has_fixed_port));
     let parallel = if stop_first { count - kept } else { more };
     let parallel = (parallel.max(1.0) as u64).min(u64::from(REPLICAS_MAX));
-    if here.one_per_host && kept >= count && !path.is_empty() {
-        notes.adapted(
-            &path,
-            least.to_string(),
-            "with a fixed host port or data on the node, a replica stops before its replacement \
-             starts",
-            "let orch choose the host port if all replicas have to keep running",
-        );
+    if here.has_local_data && kept >= count && !path.is_empty() {
+        let why = "with data on the node, a replica stops before its replacement starts";
+        notes.adapted(&path, least.to_string(), why, "run several instances to stay available");
     }
     if !stop_first && kept < count {
         update.insert("max_unavailable".into(), json!((count - kept) as u64));

@@ -461,3 +461,14 @@ fn a_dependency_is_an_app_or_all_below_a_group() {
     let needed: Vec<_> = web.spec.depends_on.iter().map(|one| one.job.name.as_str()).collect();
     assert_eq!(needed, ["a", "a-b-c", "a-d"]);
 }
+
+#[test]
+fn an_app_with_a_fixed_port_stops_first_only_as_far_as_its_strategy_allows() {
+    for (instances, least, unavailable) in [(1, 1.0, 0), (1, 0.5, 0), (1, 0.0, 1), (4, 0.5, 2)] {
+        let translation = of(json!({
+            "id": "/lb", "cmd": "x", "instances": instances, "requirePorts": true,
+            "portDefinitions": [{"port": 80}], "upgradeStrategy": {"minimumHealthCapacity": least}
+        }));
+        assert_eq!(translation.jobs[0].spec.unavailable_and_surge(instances).0, unavailable);
+    }
+}

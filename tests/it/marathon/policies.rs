@@ -126,3 +126,14 @@ fn a_deployment_waits_for_no_other_and_a_cancelled_one_can_be_sent_again() {
     let version = marathon.deploy("/v2/apps/web", &change).value()["version"].take();
     assert_eq!(each(&marathon.tasks("/web", 1), "version"), [version]);
 }
+
+#[test]
+fn a_bad_update_leaves_the_task_with_a_fixed_port_running() {
+    let (_cluster, marathon) = start(&["process", "process"]);
+    let fixed = json!({ "requirePorts": true, "portDefinitions": [{ "port": 18556 }] });
+    marathon.ended(marathon.post("/v2/apps", &sleeper("/lb", fixed)));
+    let running = each(&marathon.app("/lb")["tasks"], "id");
+    marathon.put("/v2/apps/lb", &json!({ "cmd": "exit 1", "backoffSeconds": 600 })).ok();
+    marathon.until("/v2/apps/lb", |one| one["app"]["lastTaskFailure"]["state"] == "TASK_FAILED");
+    assert!(each(&marathon.app("/lb")["tasks"], "id").contains(&running[0]));
+}
