@@ -153,6 +153,10 @@ fn app_of(app: &m::ServiceDefinition) -> Map<String, Value> {
         put(&mut map, "obsoleteContainer", json!(image));
     }
     put(&mut map, "version", json!(app.version));
+    if let Some(at) = app.last_config_change_at.and_then(|at| u64::try_from(at).ok()) {
+        let at = crate::model::time::Timestamp(at).to_rfc3339();
+        put(&mut map, "versionInfo", json!({ "lastConfigChangeAt": at }));
+    }
     put(&mut map, "healthChecks", app.health_checks.iter().map(health).collect());
     put(&mut map, "backoffSeconds", seconds(app.backoff()));
     put(&mut map, "backoffFactor", json!(app.backoff_factor()));

@@ -54,6 +54,7 @@ pub(super) fn of_instance(json: &Value) -> Vec<MesosTask> {
                 id: app.clone(),
                 host: host.to_owned(),
                 ports: numbers(network.and_then(|network| network.get("hostPorts"))),
+                version: task["runSpecVersion"].as_str().map(str::to_owned),
             }
         })
         .collect()
@@ -67,7 +68,13 @@ pub(super) fn of_task(task: &MarathonTask) -> Option<MesosTask> {
     };
     let id = app_of(&task.id).filter(|_| runs)?;
     let ports = task.ports.iter().filter_map(|port| u16::try_from(*port).ok()).collect();
-    Some(MesosTask { task_id: task.id.clone(), id, host: task.host().to_owned(), ports })
+    Some(MesosTask {
+        task_id: task.id.clone(),
+        id,
+        host: task.host().to_owned(),
+        ports,
+        version: task.version.clone(),
+    })
 }
 
 /// A task from `/v2/tasks` or from an app's `tasks`; none if it is not running.
@@ -85,6 +92,7 @@ pub(super) fn of_api_task(json: &Value) -> Option<MesosTask> {
         id,
         host: text("host").unwrap_or_default().to_owned(),
         ports: numbers(json.get("ports")),
+        version: text("version").map(str::to_owned),
     })
 }
 

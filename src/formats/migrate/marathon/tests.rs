@@ -181,6 +181,7 @@ async fn the_new_layout_is_read_at_the_versions_that_the_groups_name() {
             id: "/shop/web".into(),
             host: "h1.example.com".into(),
             ports: vec![31001, 31002],
+            version: None,
         }]
     );
 }
@@ -323,4 +324,23 @@ async fn a_saved_answer_brings_its_tasks() {
         assert!(from_file(&path).await.is_err(), "{bad}");
     }
     assert!(matches!(from_file(&dir.path().join("none")).await, Err(SourceError::Unreachable(_))));
+}
+
+#[tokio::test]
+async fn a_task_of_another_configuration_is_outdated_but_not_one_from_before_scaling() {
+    let day = |day: u8| format!("2020-01-0{day}T00:00:00.000Z");
+    let tasks = [1, 2, 3, 4]
+        .map(|n| json!({ "id": format!("a.{n}"), "state": "TASK_RUNNING", "version": day(n) }));
+    for (changed, expected) in
+        [(Some(day(2)), [true, false, false, true]), (None, [true, true, false, true])]
+    {
+        let app = json!({ "id": "/a", "cmd": "x", "version": day(3), "versionInfo": { "lastConfigChangeAt": changed }, "tasks": tasks });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, json!({ "apps": [app] }).to_string()).unwrap();
+        let state = super::from_file(file.path()).await.unwrap();
+        assert_eq!(
+            state.instances.iter().map(|task| state.is_outdated(task)).collect::<Vec<_>>(),
+            expected
+        );
+    }
 }

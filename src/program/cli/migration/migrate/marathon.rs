@@ -296,6 +296,14 @@ fn adoptable_tasks(
                  next to a new one",
                 "stop it under Mesos, then migrate the app without --adopt",
             );
+        } else if storage.is_outdated(instance) {
+            add_finding(
+                field,
+                &instance.host,
+                "it was started with another version of the app, so it is not adopted: it keeps \
+                 running next to a new one",
+                "let Marathon finish its deployment or restart the app, then read its state again",
+            );
         } else if adoption.requested.len() >= ADOPT_TASKS_MAX {
             // Tasks beyond the number of replicas are refused later, when the nodes have reported
             // what runs: a lost task must not take the place of a running one.
@@ -332,7 +340,10 @@ async fn locate_tasks(
             field: format!("tasks.{}", refused.task_id),
             said: refused.host.clone(),
             why: format!("not adopted: {}", refused.reason),
-            remedy: "if it still runs, stop it under Mesos: orch starts a new one".into(),
+            remedy:
+                "fix that, for example with the agent's --attr; or stop it under Mesos once orch \
+                     runs a new one"
+                    .into(),
             weight: Weight::Essential,
             cause: None,
         });
