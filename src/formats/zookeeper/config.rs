@@ -131,7 +131,7 @@ impl Config {
 /// connect string with them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ServerList {
-    /// Yes, unless the tree is from a ZooKeeper that listed none.
+    /// Only if it has such addresses already.
     #[default]
     Auto,
     /// Yes.

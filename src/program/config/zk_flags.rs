@@ -95,7 +95,7 @@ pub struct ZkFlags {
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub zk_reconfig: bool,
     /// Whether /zookeeper/config lists the servers' endpoints, which Curator then uses instead of its
-    /// connect string: always, never, or auto (unless the tree is from a ZooKeeper that listed none)
+    /// connect string: always, never, or auto (only if it has addresses for clients already)
     #[arg(long, env = "ORCH_ZK_SERVER_LIST", value_name = "WHEN", default_value = "auto")]
     pub zk_server_list: ServerList,
     /// Ignore ACLs: every client may do everything (skipACL)

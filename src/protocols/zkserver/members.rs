@@ -117,7 +117,8 @@ fn lists_endpoints(state: &State, setting: ServerList, reconfig: bool) -> Option
     } else {
         reconfig && tree.lists_servers() && !tree.lists_members()
     };
-    (!stays).then_some(setting != ServerList::Never)
+    let is_kept = setting == ServerList::Auto && tree.lists_client_addresses();
+    (!stays).then_some(is_kept || setting == ServerList::Always)
 }
 
 #[cfg(test)]
@@ -143,9 +144,23 @@ mod tests {
     }
 
     #[test]
+    fn a_new_cluster_lists_no_endpoints_and_an_existing_list_keeps_them() {
+        let mut state = State::default();
+        assert_eq!(each(&state, false), [Some(false), Some(true), Some(false)]);
+        let member =
+            ZkMember { peers: "s1:7401".into(), clients: Some("s1:2181".into()), reachable: true };
+        let requests = Vec::from_iter(state.zk().list_members(&[member], true));
+        let callers = vec![ZkCaller { superuser: true, ..ZkCaller::default() }];
+        apply(
+            &mut state,
+            Command::Zk(Box::new(ZkBatch { callers, requests, enforce_quota: false })),
+        );
+        assert_eq!(each(&state, false), [Some(true), Some(true), Some(false)]);
+    }
+
+    #[test]
     fn endpoints_are_listed_after_finish_only_if_the_ensemble_listed_its_own_or_on_request() {
         let as_today = [Some(true), Some(true), Some(false)];
-        assert_eq!(each(&State::default(), false), as_today);
         let lists = [
             ("server.1=zk1:2888:3888:participant;0.0.0.0:2181\nversion=0", as_today),
             ("server.1=zk1:2888:3888:participant\nversion=0", [None, Some(true), None]),

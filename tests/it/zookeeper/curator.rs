@@ -186,3 +186,20 @@ fn curator_keeps_its_chroot_and_finds_its_way_back() {
     curator.wait_for_lead();
     assert_eq!(curator.ask("session"), session);
 }
+
+#[test]
+fn curator_keeps_its_chroot_in_a_new_cluster() {
+    let mut cluster = Cluster::empty();
+    let endpoint = LoopbackAddress::next().port(CLIENT_PORT);
+    cluster.server("s1", &["--zk-addr", &endpoint.to_string()]);
+    wait_until("the server list", LONG, || {
+        let list = cluster.orch(&["zk", "get", CONFIG]).stdout;
+        list.contains("server.1=").then_some(()).ok_or(list)
+    });
+    connect(endpoint).create("/team", b"", mode::PERSISTENT);
+    let servers = format!("{endpoint}/team");
+    let mut curator = Curator::start(&servers, &cluster.path().join("curator.log"));
+    curator.ask("create /one");
+    curator.ask("config");
+    assert_eq!(curator.ask("servers"), servers);
+}

@@ -157,7 +157,7 @@ pub(super) async fn wait_for_list(wire: &mut Wire, addresses: &[String]) {
 
 #[test]
 fn clients_learn_the_servers_and_are_notified_of_new_ones() {
-    let (mut cluster, mut addresses) = endpoints(2, &[]);
+    let (mut cluster, mut addresses) = endpoints(2, &["--zk-server-list", "always"]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (mut wire, _) = runtime.block_on(open_new(&addresses[0]));
     runtime.block_on(wait_for_list(&mut wire, &addresses));

@@ -76,7 +76,7 @@ fn encrypted(clients: Option<&Authority>) -> (Cluster, String, String, Authority
     let tls = address.port(CLIENT_PORT + 100).to_string();
     let [cert, key] = [cert, key].map(|path| path.display().to_string());
     let mut flags = vec!["--zk-addr", &plain, "--zk-tls-addr", &tls];
-    flags.extend(["--zk-tls-cert", &cert, "--zk-tls-key", &key]);
+    flags.extend(["--zk-tls-cert", &cert, "--zk-tls-key", &key, "--zk-server-list", "always"]);
     let ca = clients.map(|clients| file("clients.pem", &clients.pem).display().to_string());
     flags.extend(ca.iter().flat_map(|ca| ["--zk-tls-client-ca", ca]));
     cluster.server("s1", &flags);
