@@ -187,7 +187,9 @@ fn calls_of_frameworks() {
 "command":{"value":"a","uris":[{"value":"/srv/a.tgz"}]},"health_check":{"tcp":{"port":80}},
 "container":{"volumes":[{"host_path":"/srv","container_path":"a"}],"docker":{"image":"a:1",
 "network":"BRIDGE","parameters":[{"key":"env","value":"A=1"}]}}}]}}]}}"#;
-    feed(&[subscribe, accept].map(Vec::from), readers::mesos::feed);
+    let protobuf = b"\n\x03\n\x01f\x10\x03\"\x1a\x12\x18\x08\x01\x12\x14\n\x12\x12\x03\n\x01t\"\x06\n\x04cpus:\x03\x1a\x01x";
+    assert!(orch::mesos::protobuf::call_to_json(protobuf).unwrap().contains("cpus"));
+    feed(&[subscribe.into(), accept.into(), protobuf.into()], readers::mesos::feed);
 }
 
 #[test]

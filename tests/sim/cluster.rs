@@ -155,6 +155,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
             tls: false,
             anonymous: None,
             zk_path: None,
+            offer_timeout: orch::model::time::Millis(5000),
         }),
         marathon: Some(orch::model::marathon::Config {
             addr: server_addr(number, MARATHON),

@@ -12,6 +12,8 @@ use super::time::{Millis, Timestamp};
 
 /// The label of a task's specification with the name that its framework gave it.
 pub const LABEL_TASK_NAME: &str = "mesos.task.name";
+/// The same with the parameters for Docker that have no effect.
+pub const LABEL_IGNORED: &str = "mesos.ignored";
 
 /// What a framework declares when it subscribes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -19,7 +21,7 @@ pub struct FrameworkInfo {
     pub name: String,
     /// The default user of its processes.
     pub user: String,
-    /// The name of its project, or `*` for the default one.
+    /// Its first role, which chose its project.
     pub role: String,
     /// Only shown, like `hostname`, `webui_url` and `checkpoint`; may be empty.
     pub principal: String,
@@ -77,6 +79,8 @@ pub struct Offer {
     pub id: OfferId,
     /// The job of the framework.
     pub job: JobId,
+    /// One of its roles.
+    pub role: String,
     pub node: NodeName,
     /// Only whole GPUs.
     pub resources: Resources,

@@ -15,4 +15,6 @@ pub struct MesosConfig {
     pub anonymous: Option<Role>,
     /// The znode below which this server names itself as the master while it leads.
     pub zk_path: Option<String>,
+    /// How long a framework can hold an offer that another one would get.
+    pub offer_timeout: super::time::Millis,
 }

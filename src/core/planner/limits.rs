@@ -49,5 +49,3 @@ pub const PREVIEW_BRANCH_BYTES_MAX: usize = 200;
 
 /// Acknowledged tasks of a framework that are kept for `orch ps` and `orch logs`, at least.
 pub const FRAMEWORK_ENDED_TASKS_KEPT: usize = 1000;
-/// How long a framework can hold an offer that another one could get.
-pub const MESOS_OFFER_TIMEOUT_MS: u64 = 5000;

@@ -13,8 +13,8 @@ pub(super) fn expire_disconnected(pass: &mut Pass<'_>) {
     for node in pass.state.nodes().filter(|node| node.state != NodeState::Ready) {
         for alloc in pass.state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
             let Some(since) = alloc.disconnected_at else { continue };
-            let Some(job) = pass.state.job(&alloc.job) else { continue };
-            let until = since + job.policies_of(alloc.version).disconnect.replace_after;
+            let Some(wait) = pass.state.replace_after(alloc) else { continue };
+            let until = since + wait;
             if until <= pass.inputs.now {
                 allocs.push(alloc.id);
             } else {

@@ -46,6 +46,7 @@ pub const THIRD: u32 = 3;
 /// The format of release 0.4.0.
 ///
 /// Topics: quotas of the project that acts, the cluster's limit, refused messages, JetStream's rules.
+/// Updates of frameworks, and their tasks that wait for a lost node.
 /// Restores that keep topics, the progress of schedules, and spending.
 /// Releases of sources with their runs and deployed values, syncs that wait, and revoked makers.
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of

@@ -9,6 +9,20 @@ use crate::model::allocation::{AllocStatus, Allocation, Move, StopReason};
 use crate::model::name::{AllocId, JobId};
 use crate::model::node::NodeState;
 use crate::model::reason::Reason;
+use crate::model::time::Millis;
+
+/// As long as Mesos waits for an agent.
+const FRAMEWORK_REPLACE_AFTER: Millis = Millis::from_secs(75);
+
+impl crate::State {
+    /// How long an allocation outlasts the loss of its node; none without its job.
+    pub fn replace_after(&self, alloc: &Allocation) -> Option<Millis> {
+        if alloc.framework_task().is_some() && self.format() >= crate::format::FOURTH {
+            return Some(FRAMEWORK_REPLACE_AFTER);
+        }
+        Some(self.job(&alloc.job)?.policies_of(alloc.version).disconnect.replace_after)
+    }
+}
 
 impl ApplyContext<'_> {
     pub(super) fn move_allocs(&mut self, moves: &[AllocMove]) -> Result<Reply, Rejected> {
@@ -124,9 +138,8 @@ impl ApplyContext<'_> {
             return;
         }
         let waits = known.grant.attempt.is_none()
-            && self.state.jobs.get(&known.job).is_some_and(|job| {
-                job.policies_of(known.version).disconnect.replace_after.0 > 0 && known.is_active()
-            });
+            && known.is_active()
+            && self.state.replace_after(known).is_some_and(|time| time.0 > 0);
         if !waits {
             return self.set_alloc_status(known.id, AllocStatus::Lost, reason);
         }

@@ -138,7 +138,7 @@ fn convert_parameter(
             notes.lost(path, shown, why, "set resources in the job file");
         }
         "volume-driver" | "volumes-from" | "pid" | "ipc" | "userns" | "uts" | "runtime"
-        | "security-opt" | "gpus" | "cgroup-parent" => {
+        | "security-opt" | "gpus" | "cgroup-parent" | "net" | "network" => {
             let why = "orch does not support this option of docker run";
             let remedy = "check whether it runs without; a process has full access to the host";
             notes.essential(path, shown, why, remedy);

@@ -1,9 +1,11 @@
 //! Parses the calls that a framework sends.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::limits::MESOS_ACCEPT_TASKS_MAX;
+use crate::limits::{MESOS_ACCEPT_TASKS_MAX, MESOS_ROLES_MAX};
 use crate::message::Message;
 use crate::model::framework::FrameworkInfo;
 use crate::model::time::Millis;
@@ -12,6 +14,16 @@ use crate::task::TaskInfo;
 const YEAR_SECONDS: u64 = 365 * 24 * 60 * 60;
 /// Mesos' default for `filters.refuse_seconds`.
 const REFUSE_SECONDS: u64 = 5;
+
+/// The roles of a framework, each with whether it wants offers.
+pub type FrameworkRoles = BTreeMap<String, bool>;
+
+/// A task, with the agent on which its framework believes it to be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TaskRef {
+    pub id: String,
+    pub agent: Option<String>,
+}
 
 /// A request to `/api/v1/scheduler`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,23 +37,25 @@ pub struct Call {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallKind {
     /// Opens the stream of events; `secret` is that of its credentials.
-    Subscribe { info: FrameworkInfo, suppressed: bool, secret: Option<String> },
+    Subscribe { info: FrameworkInfo, roles: FrameworkRoles, secret: Option<String> },
+    /// Changes what the framework has declared.
+    Update { info: FrameworkInfo, roles: FrameworkRoles },
     /// Removes the framework and kills its tasks.
     Teardown,
     /// Launches tasks, and declines the rest of the offers.
     Accept { offers: Vec<String>, tasks: Vec<TaskInfo>, refuse: Millis },
     /// Returns offers, which are not made again for the time `refuse`.
     Decline { offers: Vec<String>, refuse: Millis },
-    /// Ends suppression and all filters.
-    Revive,
-    /// Stops offers.
-    Suppress,
+    /// Ends all filters, and the suppression of these roles; of all if there are none.
+    Revive { roles: Vec<String> },
+    /// Stops offers to these roles; to all if there are none.
+    Suppress { roles: Vec<String> },
     /// Stops a task.
-    Kill { task: String },
+    Kill { task: TaskRef },
     /// Confirms a status update.
     Acknowledge { task: String, uuid: Vec<u8> },
     /// Asks for the status of these tasks; of all if there are none.
-    Reconcile { tasks: Vec<String> },
+    Reconcile { tasks: Vec<TaskRef> },
     /// A hint for the allocator, without effect in Mesos too.
     Request,
 }
@@ -53,12 +67,21 @@ pub enum CallKind {
 pub fn parse(body: &[u8]) -> Result<Call, String> {
     let text = str::from_utf8(body).map_err(|_| "the body is not UTF-8; send JSON")?;
     let call = Message::parse(text)?;
-    let framework_id = call.id("framework_id")?;
+    let mut framework_id = call.id("framework_id")?;
     let name = call.required_name("type")?;
     let arguments = call.message(&name.to_ascii_lowercase())?;
     let unsupported = |remedy| Err(call.unsupported("type", &name, remedy));
     let kind = match name.as_str() {
-        "SUBSCRIBE" => return subscribe(framework_id, &arguments),
+        "SUBSCRIBE" => {
+            let (info, roles) = declaration(&mut framework_id, &arguments)?;
+            let secrets = arguments.each("credentials", |credential| credential.text("secret"))?;
+            let secret = secrets.into_iter().find(|secret| !secret.is_empty());
+            return Ok(Call { framework_id, kind: CallKind::Subscribe { info, roles, secret } });
+        }
+        "UPDATE_FRAMEWORK" => {
+            let (info, roles) = declaration(&mut framework_id, &arguments)?;
+            CallKind::Update { info, roles }
+        }
         "TEARDOWN" => CallKind::Teardown,
         "ACCEPT" => CallKind::Accept {
             offers: offers(&arguments)?,
@@ -66,9 +89,9 @@ pub fn parse(body: &[u8]) -> Result<Call, String> {
             refuse: refuse(&arguments)?,
         },
         "DECLINE" => CallKind::Decline { offers: offers(&arguments)?, refuse: refuse(&arguments)? },
-        "REVIVE" => CallKind::Revive,
-        "SUPPRESS" => CallKind::Suppress,
-        "KILL" => CallKind::Kill { task: arguments.required_id("task_id")? },
+        "REVIVE" => CallKind::Revive { roles: arguments.texts("roles").unwrap_or_default() },
+        "SUPPRESS" => CallKind::Suppress { roles: arguments.texts("roles").unwrap_or_default() },
+        "KILL" => CallKind::Kill { task: task_ref(arguments)? },
         "ACKNOWLEDGE" => {
             // Python's encoders append a line break.
             let uuid = STANDARD.decode(arguments.text("uuid")?.trim()).unwrap_or_default();
@@ -77,13 +100,10 @@ pub fn parse(body: &[u8]) -> Result<Call, String> {
             }
             CallKind::Acknowledge { task: arguments.required_id("task_id")?, uuid }
         }
-        "RECONCILE" => CallKind::Reconcile {
-            tasks: arguments.each("tasks", |task| task.required_id("task_id"))?,
-        },
+        "RECONCILE" => CallKind::Reconcile { tasks: arguments.each("tasks", task_ref)? },
         "REQUEST" => CallKind::Request,
         "MESSAGE" => return unsupported("orch has no executors, so connect to the task itself"),
         "SHUTDOWN" => return unsupported("orch has no executors, so use KILL"),
-        "UPDATE_FRAMEWORK" => return unsupported("use SUBSCRIBE with the framework's ID"),
         _ => return unsupported("see orch help mesos for the calls"),
     };
     if framework_id.is_none() {
@@ -92,29 +112,40 @@ pub fn parse(body: &[u8]) -> Result<Call, String> {
     Ok(Call { framework_id, kind })
 }
 
-fn subscribe(outer_id: Option<String>, subscribe: &Message<'_>) -> Result<Call, String> {
-    if !subscribe.has("framework_info") {
-        return Err(subscribe.missing("framework_info"));
+fn task_ref(task: Message<'_>) -> Result<TaskRef, String> {
+    // Only a hint, which some clients send in other forms.
+    let agent = ["agent_id", "slave_id"].into_iter().find_map(|key| task.id(key).ok()?);
+    Ok(TaskRef { id: task.required_id("task_id")?, agent })
+}
+
+/// Reads `framework_info`, whose ID becomes that of the call.
+fn declaration(
+    outer_id: &mut Option<String>,
+    arguments: &Message<'_>,
+) -> Result<(FrameworkInfo, FrameworkRoles), String> {
+    if !arguments.has("framework_info") {
+        return Err(arguments.missing("framework_info"));
     }
-    let given = subscribe.message("framework_info")?;
+    let given = arguments.message("framework_info")?;
     let id = given.id("id")?;
-    if id.is_some() && outer_id.is_some() && id != outer_id {
+    if id.is_some() && outer_id.is_some() && id != *outer_id {
         return Err(given.error("id", "differs from framework_id; use the same in both"));
     }
-    let role = match given.texts("roles")?.as_slice() {
-        [] => given.name("role")?,
-        [only] => given.checked_name("roles", only.clone())?,
-        _ => {
-            let problem = "several roles are not supported; subscribe one framework for each";
-            return Err(given.error("roles", problem));
-        }
-    };
+    let mut names = given.texts("roles")?;
+    if names.is_empty() {
+        names.push(given.text("role")?);
+    } else if names.len() > MESOS_ROLES_MAX {
+        return Err(given.error("roles", format!("more than {MESOS_ROLES_MAX}; use fewer")));
+    }
+    let checked =
+        |name: String| given.checked_name("roles", if name.is_empty() { "*".into() } else { name });
+    let names = names.into_iter().map(checked).collect::<Result<Vec<_>, _>>()?;
     let capabilities = given.each("capabilities", |capability| capability.name("type"))?;
     let has = |name: &str| capabilities.iter().any(|capability| capability == name);
     let info = FrameworkInfo {
         name: given.name("name")?,
         user: given.name("user")?,
-        role: if role.is_empty() { "*".into() } else { role },
+        role: names[0].clone(),
         principal: given.name("principal")?,
         hostname: given.name("hostname")?,
         webui_url: given.name("webui_url")?,
@@ -127,13 +158,10 @@ fn subscribe(outer_id: Option<String>, subscribe: &Message<'_>) -> Result<Call, 
         partition_aware: has("PARTITION_AWARE"),
         gpus: has("GPU_RESOURCES"),
     };
-    let suppressed = subscribe.texts("suppressed_roles")?.contains(&info.role);
-    let secrets = subscribe.each("credentials", |credential| credential.text("secret"))?;
-    let secret = secrets.into_iter().find(|secret| !secret.is_empty());
-    Ok(Call {
-        framework_id: id.or(outer_id),
-        kind: CallKind::Subscribe { info, suppressed, secret },
-    })
+    let suppressed = arguments.texts("suppressed_roles")?;
+    let roles = names.iter().map(|name| (name.clone(), !suppressed.contains(name))).collect();
+    *outer_id = id.or(outer_id.take());
+    Ok((info, roles))
 }
 
 fn offers(arguments: &Message<'_>) -> Result<Vec<String>, String> {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::marathon::add_docker_parameter;
 use crate::message::Message;
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::job::NetworkMode;
+use crate::parameters::{self, DockerParameters};
 use crate::resources::bytes;
 use crate::task::{TaskKeys, entry, pairs};
 
@@ -41,8 +41,12 @@ pub(super) fn read(
         }
         other => return Err(container.unsupported("type", other, "use DOCKER or MESOS")),
     };
+    let mut given = DockerParameters::default();
     match containerizer {
-        Containerizer::Docker => read_docker(&docker, keys)?,
+        Containerizer::Docker => {
+            read_docker(&docker, keys)?;
+            given = parameters::read(&docker, keys)?;
+        }
         Containerizer::Mesos => read_image(&mesos.message("image")?, keys)?,
         Containerizer::Process => {}
     }
@@ -50,13 +54,13 @@ pub(super) fn read(
         keys.insert("hostname".into(), container.name("hostname")?.into());
     }
     read_linux(container, keys)?;
-    read_network(container, &docker, containerizer, ports, keys)?;
-    let driver = docker.name("volume_driver")?;
+    read_network(container, &docker, given.network, containerizer, ports, keys)?;
+    let driver = given.volume_driver.unwrap_or(docker.name("volume_driver")?);
     container.each("volumes", |volume| read_volume(&volume, containerizer, &driver, keys))?;
     Ok(containerizer)
 }
 
-fn push(keys: &mut TaskKeys, key: &str, item: Value) {
+pub(super) fn push(keys: &mut TaskKeys, key: &str, item: Value) {
     if let Value::Array(list) = keys.entry(key).or_insert_with(|| json!([])) {
         list.push(item);
     }
@@ -69,18 +73,6 @@ fn read_docker(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> 
     }
     if docker.boolean("privileged", false)? {
         keys.insert("privileged".into(), json!(true));
-    }
-    for (key, value) in pairs(docker, "parameters")? {
-        match key.as_str() {
-            "hostname" | "pid" | "ipc" | "runtime" => *entry(keys, &key) = value.into(),
-            "security-opt" => push(keys, "security_opt", value.into()),
-            "init" | "privileged" | "read-only" if value == "false" => {}
-            _ if add_docker_parameter(&key, &value, keys) => {}
-            _ => return Err(docker.unsupported("parameters", &key, "remove it")),
-        }
-    }
-    if let Some(labels) = keys.remove("container_labels") {
-        keys.insert("labels".into(), labels);
     }
     Ok(())
 }
@@ -124,12 +116,21 @@ fn read_linux(container: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String
 fn read_network(
     container: &Message<'_>,
     docker: &Message<'_>,
+    parameter: Option<String>,
     containerizer: Containerizer,
     ports: &BTreeSet<u16>,
     keys: &mut TaskKeys,
 ) -> Result<(), String> {
     let is_docker = containerizer == Containerizer::Docker;
-    let given = if is_docker { docker.name("network")? } else { String::new() };
+    let given = match parameter.as_deref() {
+        Some(mode @ ("host" | "bridge" | "none")) => mode.to_ascii_uppercase(),
+        Some(name) => {
+            entry(keys, "networks")["user"] = json!({ "external": name });
+            "BRIDGE".to_owned()
+        }
+        None if is_docker => docker.name("network")?,
+        None => String::new(),
+    };
     let mut mode = match given.as_str() {
         "" | "HOST" => NetworkMode::Host,
         "BRIDGE" | "USER" => NetworkMode::Bridge,

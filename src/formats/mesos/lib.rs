@@ -1,4 +1,4 @@
-//! The JSON of Mesos' v1 scheduler API: parses calls, translates tasks, and writes events.
+//! Mesos' v1 scheduler API: parses calls, translates tasks, and writes events.
 //!
 //! Pure; never reads the cluster's state. Unknown fields are ignored, as in Mesos. Known ones that
 //! ask for something that orch can't do are refused by name. Start at [`call::parse`].
@@ -11,10 +11,12 @@ use orch_view as view;
 pub mod limits;
 pub mod call;
 pub mod event;
+pub mod protobuf;
 pub mod status;
 pub mod task;
 mod container;
 mod message;
+mod parameters;
 mod resources;
 
 #[cfg(test)]

@@ -7,3 +7,5 @@ pub(crate) use orch_view::limits::*;
 
 /// Tasks in one `ACCEPT`.
 pub const MESOS_ACCEPT_TASKS_MAX: usize = 1000;
+/// Roles of one framework.
+pub const MESOS_ROLES_MAX: usize = 64;

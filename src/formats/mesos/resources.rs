@@ -66,7 +66,7 @@ pub(super) fn read(task: &Message<'_>, keys: &mut TaskKeys) -> Result<BTreeSet<u
     Ok(ports)
 }
 
-fn cores(cpus: f64) -> Value {
+pub(super) fn cores(cpus: f64) -> Value {
     format!("{}m", ((cpus * 1000.0).round() as u64).max(1)).into()
 }
 

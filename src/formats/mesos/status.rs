@@ -1,6 +1,7 @@
 //! The status of an allocation in Mesos' terms.
 
 use crate::model::allocation::{AllocStatus, Allocation, Desired, Health, ReportKind, StopReason};
+use crate::model::job::TaskRuntime;
 use crate::model::node::Node;
 use crate::model::time::Timestamp;
 use crate::view::reason::Render;
@@ -80,8 +81,24 @@ impl TaskStatus {
             let at = started.at.max(alloc.health_since);
             return Self { healthy: Some(healthy), reason: Some(HEALTH_CHANGED), at, ..started };
         }
+        // Frameworks find the exit code only in this wording.
+        let is_process = alloc
+            .own_spec
+            .iter()
+            .flat_map(|spec| &spec.tasks)
+            .all(|task| task.runtime == TaskRuntime::Process);
+        let exited = |code| {
+            format!(
+                "{} exited with status {code}",
+                if is_process { "Command" } else { "Container" }
+            )
+        };
+        let code = alloc.tasks.values().find_map(|task| task.exit_code.filter(|code| *code != 0));
         let message = match (alloc.status, &alloc.desired) {
-            (AllocStatus::Complete, _) => "exit code 0".into(),
+            (AllocStatus::Complete, _) => exited(0),
+            (AllocStatus::Failed, _) if reason.is_none() => {
+                code.map_or_else(|| Render::sentence(&*alloc.message), exited)
+            }
             (AllocStatus::Stopped, Desired::Stop(why)) => why.sentence(),
             _ => Render::sentence(&*alloc.message),
         };

@@ -105,8 +105,10 @@ fn keys(task: &Message<'_>, framework: &Framework) -> Result<TaskKeys, String> {
         keys.insert("healthcheck".into(), health_check(&task.message("health_check")?)?);
     }
     let grace = task.message("kill_policy")?.message("grace_period")?.number("nanoseconds")?;
-    let grace = grace.map_or(KILL_GRACE, |nanoseconds| Millis((nanoseconds / 1e6) as u64));
-    keys.insert("stop_grace_period".into(), duration(grace).into());
+    if grace.is_some() || !keys.contains_key("stop_grace_period") {
+        let grace = grace.map_or(KILL_GRACE, |nanoseconds| Millis((nanoseconds / 1e6) as u64));
+        keys.insert("stop_grace_period".into(), duration(grace).into());
+    }
     Ok(keys)
 }
 

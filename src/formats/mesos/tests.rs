@@ -102,7 +102,7 @@ fn calls_may_have_null_empty_and_unknown_fields() {
     let secret = Some("s".into());
     assert_eq!(
         kind("SUBSCRIBE", arguments),
-        CallKind::Subscribe { info, suppressed: true, secret }
+        CallKind::Subscribe { info, roles: [("*".into(), false)].into(), secret }
     );
     for (seconds, millis) in
         [(None, 5000), (Some(-1.0), 5000), (Some(0.0), 0), (Some(1e99), 31_536_000_000)]
@@ -125,7 +125,11 @@ fn calls_are_refused_by_name() {
     for (kind, arguments, expected) in [
         ("MESSAGE", json!({}), "MESSAGE"),
         ("SHUTDOWN", json!({}), "SHUTDOWN"),
-        ("SUBSCRIBE", json!({ "framework_info": { "roles": ["a", "b"] } }), "several roles"),
+        (
+            "SUBSCRIBE",
+            json!({ "framework_info": { "roles": vec!["a"; 65] } }),
+            "roles: more than 64",
+        ),
         ("SUBSCRIBE", json!({ "framework_info": { "id": { "value": "f2" } } }), "id: differs"),
         ("ACCEPT", json!({ "operations": [{ "type": "RESERVE" }] }), "RESERVE"),
         ("ACCEPT", json!({ "operations": { "type": "LAUNCH_GROUP" } }), "LAUNCH_GROUP"),
@@ -294,6 +298,7 @@ fn events_are_records_of_ascii() {
     let offer = Offer {
         id: OfferId { epoch: 1, number: 2 },
         job: framework.job.clone(),
+        role: "data".into(),
         node: node.name.clone(),
         resources: node.resources,
         ports: PortRanges(vec![(5, 9)]),
@@ -315,5 +320,29 @@ fn events_are_records_of_ascii() {
             "timestamp": 1.5, "reason": reason,
         });
         assert_eq!(read(event::update(&status, &framework.info))["update"]["status"], expected);
+    }
+}
+
+#[test]
+fn the_parameters_that_frameworks_send_are_honoured_or_named() {
+    let given = "memory-swap=-1 cpu-quota=75000 cpu-period=50000 log-opt=tag=a log-driver=syslog \
+                 net=backend stop-timeout=40 volume=data:/data volume-driver=rexray memory=1g";
+    let pairs = given.split(' ').filter_map(|one| one.split_once('='));
+    let parameters: Vec<_> =
+        pairs.map(|(key, value)| json!({ "key": key, "value": value })).collect();
+    let docker = json!({ "image": "a", "parameters": parameters });
+    let spec = spec_on(&node(), json!({ "container": { "docker": docker } })).unwrap();
+    let file = crate::jobfile::writer::redacted(&spec).to_string().replace('"', "");
+    for expected in [
+        "mesos.ignored:memory-swap",
+        "cpu:1.5",
+        "memory:1Gi",
+        "driver:syslog",
+        "tag:a",
+        "external:backend",
+        "40s",
+        "driver:rexray",
+    ] {
+        assert!(file.contains(expected), "{expected}: {file}");
     }
 }

@@ -9,6 +9,7 @@ use super::marathon_flags::check_port;
 use crate::limits::MESOS_ZK_PATH_BYTES_MAX;
 use crate::model::access::Role;
 use crate::model::mesos::MesosConfig;
+use crate::model::time::Millis;
 
 /// Mesos' API: of `orch server` and `orch dev`.
 #[derive(Debug, Clone, Args)]
@@ -28,6 +29,14 @@ pub struct MesosFlags {
     /// Name the leader below this znode of the ZooKeeper endpoint, for example /mesos [default: none]
     #[arg(long, env = "ORCH_MESOS_ZK_PATH", value_name = "PATH", value_parser = zk_path)]
     pub mesos_zk_path: Option<String>,
+    /// How long a framework can hold an offer that another framework would get
+    #[arg(long, env = "ORCH_MESOS_OFFER_TIMEOUT", value_name = "DURATION", default_value = "5s", value_parser = offer_timeout)]
+    pub mesos_offer_timeout: Millis,
+}
+
+fn offer_timeout(text: &str) -> Result<Millis, &'static str> {
+    let time = text.parse().ok().filter(|time: &Millis| (1000..=86_400_000).contains(&time.0));
+    time.ok_or("must be 1s to 24h, for example 5m")
 }
 
 fn zk_path(text: &str) -> Result<String, String> {
@@ -67,7 +76,13 @@ impl MesosFlags {
         }
         let marathon = marathon.map(|addr| ("marathon-addr", addr));
         check_port("mesos-addr", addr, others.into_iter().chain(marathon))?;
-        Ok(Some(MesosConfig { addr, tls, anonymous, zk_path }))
+        Ok(Some(MesosConfig {
+            addr,
+            tls,
+            anonymous,
+            zk_path,
+            offer_timeout: self.mesos_offer_timeout,
+        }))
     }
 }
 

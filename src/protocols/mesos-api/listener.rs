@@ -4,6 +4,8 @@
 //! permissions, and no rate limit counts it. A call is audited and traced if its own task uses
 //! `Context::propose`; it is also audited if it gets 401 or 403, or after [`audit_denial`].
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -15,6 +17,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tower_http::catch_panic::CatchPanicLayer;
 
@@ -36,6 +39,9 @@ use crate::model::time::Timestamp;
 use crate::net::Listener;
 use crate::state::format::THIRD;
 
+/// The addresses for which a call of libmesos is logged in one minute.
+const LIBMESOS_LINES: usize = 32;
+
 /// State shared by all requests.
 pub(super) struct MesosListener {
     pub(super) context: Context,
@@ -45,6 +51,8 @@ pub(super) struct MesosListener {
     pub(super) address: MasterAddress,
     pub(super) started_at: Timestamp,
     origins: Origins,
+    /// A minute, and the addresses whose calls of libmesos were logged in it.
+    libmesos_logged: Mutex<(u64, BTreeSet<IpAddr>)>,
 }
 
 /// Serves Mesos' API until `context.stop`. Without a `port`, only removes what it has recorded.
@@ -59,10 +67,11 @@ pub fn start(
         let Some((listener, config)) = port else { return };
         let shared = Arc::new(MesosListener {
             context: context.clone(),
-            scheduler: Scheduler::new(context.clone()),
+            scheduler: Scheduler::new(context.clone(), config.offer_timeout),
             address: MasterAddress::own(&context.consensus, &config),
             started_at: context.clock.now(),
             origins: Origins::new(&context).under_any_name(),
+            libmesos_logged: Mutex::default(),
             config,
         });
         supervisor.spawn(SchedulerLoop(shared.scheduler.clone()));
@@ -125,6 +134,9 @@ async fn admit(
     request: Request,
     next: Next,
 ) -> Response {
+    if request.uri().path().starts_with("/master/mesos.") {
+        shared.log_libmesos(caller.from.ip());
+    }
     // Load balancers poll it.
     if request.uri().path() != "/health"
         && let Err(problem) = shared.check(&caller, &request)
@@ -211,6 +223,22 @@ impl MesosListener {
             connection.record_token(token, &caller);
         }
         caller.taking_over(sender)
+    }
+
+    /// libmesos reads no response, and retries for ever.
+    fn log_libmesos(&self, from: IpAddr) {
+        let (mut logged, minute) =
+            (self.libmesos_logged.lock(), self.context.clock.now().0 / 60_000);
+        if logged.0 != minute {
+            *logged = (minute, BTreeSet::new());
+        }
+        if logged.1.len() < LIBMESOS_LINES && logged.1.insert(from) {
+            tracing::warn!(
+                %from,
+                "a framework or Mesos agent calls through libmesos, which orch does not serve; move \
+                 Marathon and Chronos with orch migrate, and for others see: orch help mesos"
+            );
+        }
     }
 
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {

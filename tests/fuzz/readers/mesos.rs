@@ -11,6 +11,14 @@ use orch::model::time::Timestamp;
 
 /// A call: each of its tasks is one run with fixed ports, or has an error that can be sent.
 pub fn feed(data: &[u8]) {
+    if let Ok(json) = orch::mesos::protobuf::call_to_json(data) {
+        assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{json}");
+        feed_json(json.as_bytes());
+    }
+    feed_json(data);
+}
+
+fn feed_json(data: &[u8]) {
     let Ok(CallKind::Accept { tasks, .. }) = parse(data).map(|call| call.kind) else { return };
     let framework = Framework {
         id: "f1".into(),

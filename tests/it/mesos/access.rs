@@ -28,6 +28,11 @@ fn a_framework_has_the_permissions_of_its_token_or_of_the_anonymous_role() {
     login("wrong", &in_shop).assert(401, "");
     login(&viewer, &in_shop).assert(403, "job");
     login(&developer, &subscription("etl", json!({ "role": "default" }))).assert(403, "job");
+    for (name, role) in [("any", "*"), ("public", "slave_public")] {
+        let mut stream = login(&developer, &subscription(name, json!({ "role": role })));
+        assert_eq!(stream.event()["type"], "SUBSCRIBED");
+        cluster.http("s1").get(&format!("/v1/jobs/{name}?project=shop")).ok();
+    }
     let http = Http::new(master);
     assert_eq!(http.get("/state").status, 401);
     // pymesos asks without a login.

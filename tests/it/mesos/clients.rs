@@ -178,6 +178,7 @@ fn mesoshttp_and_mesos_framework_lose_and_repeat_no_task() {
     let mut drivers = [
         Driver::new(&cluster, &python, "with_mesoshttp.py", MESOS_PORT),
         Driver::new(&cluster, "node", "with_mesos_framework.cjs", MESOS_PORT),
+        Driver::new(&cluster, "node", "with_protobuf.cjs", MESOS_PORT),
     ];
     run_through_failures(&mut cluster, &mut drivers);
 }

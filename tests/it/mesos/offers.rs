@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::framework::Framework;
+use super::framework::{Framework, request};
 use super::{SLEEP, assert_status, cpus, named, orch, resources, start, task, with};
 
 #[test]
@@ -84,4 +84,38 @@ fn quota_and_policies_of_the_role_s_project_apply() {
     let spread = framework.accept(&[&one, &other], &task("two-nodes", SLEEP));
     assert_status(&spread, "TASK_DROPPED", "REASON_INVALID_OFFERS");
     assert_status(&framework.reconcile("two-nodes"), "TASK_UNKNOWN", "REASON_RECONCILIATION");
+}
+
+#[test]
+fn roles_are_updated_and_statuses_have_what_frameworks_read() {
+    let (cluster, master) = start();
+    let capabilities = json!([{ "type": "MULTI_ROLE" }, { "type": "PARTITION_AWARE" }]);
+    let info = json!({ "user": "root", "roles": ["eng/Web", "slave_public"], "capabilities": capabilities });
+    let mut framework = Framework::subscribe(master, "ci", info.clone());
+    let first = framework.offer();
+    framework.decline(&first, 3600.0);
+    let second = framework.offer();
+    assert_eq!(json!([&first, &second].map(|one| &one["allocation_info"]["role"])), info["roles"]);
+
+    let info = with(info, json!({ "name": "renamed", "roles": ["a", "b"] }));
+    let update = json!({ "framework_info": info, "suppressed_roles": ["a"] });
+    framework.try_call("UPDATE_FRAMEWORK", update).assert(200, "");
+    super::read_until(master, "/frameworks", |all| all.to_string().contains("renamed"));
+    framework.event("/rescind/offer_id", &second["id"]);
+    let offer = framework.offer();
+    assert_eq!(offer["allocation_info"]["role"], "b");
+    framework.decline(&offer, 0.0);
+    framework.run(&task("fails", "sleep 1; exit 42"));
+    assert_status(&framework.end("fails"), "TASK_FAILED", "Command exited with status 42");
+    orch(&cluster, "ps eng-web/ci --all").ok().says(&["fails"]);
+    for (agent, state) in [("n1", "TASK_GONE"), ("other", "TASK_UNKNOWN")] {
+        framework
+            .call("KILL", json!({ "task_id": { "value": "x" }, "agent_id": { "value": agent } }));
+        assert_status(&framework.status("x"), state, agent);
+    }
+
+    request(master, "POST /master/mesos.scheduler.Call", &[], "").assert(404, "");
+    crate::support::wait_until("a line about libmesos", crate::support::SHORT, || {
+        cluster.log("s1").contains("calls through libmesos").then_some(()).ok_or_else(String::new)
+    });
 }

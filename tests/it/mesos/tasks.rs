@@ -96,8 +96,11 @@ fn unsupported_calls_are_refused_by_name_and_an_unread_stream_is_closed() {
     let (cluster, master) = start();
     let (protobuf, call) = ("application/x-protobuf", subscription("etl", json!({})));
     let mut framework = Framework::open(master, &[], &call);
-    request(master, SCHEDULER, &[("content-type", protobuf)], "\x10\x01").assert(415, "protobuf");
-    send(master, &[("accept", protobuf)], &call).assert(406, "protobuf");
+    request(master, SCHEDULER, &[("content-type", protobuf)], "\x10\x01")
+        .assert(400, "framework_info");
+    request(master, SCHEDULER, &[("content-type", protobuf)], "{}").assert(400, "protobuf");
+    request(master, SCHEDULER, &[("content-type", "text/xml")], "").assert(415, "protobuf");
+    send(master, &[("accept", "text/xml")], &call).assert(406, "protobuf");
     request(master, SCHEDULER, &[JSON], "{").assert(400, "");
     let teardown = json!({ "type": "TEARDOWN", "framework_id": framework.id });
     send(master, &[("mesos-stream-id", "wrong")], &teardown).assert(403, "");

@@ -142,6 +142,8 @@ pub(super) fn later_commands() -> Vec<Command> {
         ProxyChange::SetState(name(), crate::model::node::NodeState::Lost).into(),
         ProxyChange::Remove(name()).into(),
         crate::state::roles::RoleChange::ExtendOlderThan(Timestamp(1)).into(),
+        FrameworkChange::Update { job: "etl".parse().unwrap(), epoch: 1, info: Default::default() }
+            .into(),
         Command::SetNodeFault { node: name(), fault: Some("full".into()) },
         NotificationChange::RecordPartial(receiver, 1, Vec::new(), "550".into()).into(),
     ];

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::capacity::{Capacity, SMALLEST_OFFER};
 use super::subscriber::{HeldOffer, Subscriber};
-use crate::limits::MESOS_OFFER_TIMEOUT_MS;
 use crate::model::framework::{Framework, Offer, OfferId};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::Node;
@@ -18,7 +17,8 @@ use crate::model::time::{Millis, Timestamp};
 use crate::scheduler::weighted_share;
 use crate::state::{AllocChange, Event, State};
 
-const OFFER_TIMEOUT: Millis = Millis(MESOS_OFFER_TIMEOUT_MS);
+/// Jobs don't yield to a framework that has held an offer for so long, or has just declined one.
+const IDLE_TIME: Millis = Millis::from_secs(5);
 /// For how long a framework comes last after an offer has timed out, unless it answers one.
 const TIMEOUT_PENALTY: Millis = Millis::from_secs(60);
 /// The shortest filter of an unused offer, which would otherwise be offered in a busy loop.
@@ -77,7 +77,18 @@ impl OfferPool {
 
     /// Pauses or resumes new offers to a subscriber.
     pub fn set_wanted(&mut self, epoch: u64, wants_offers: bool) {
-        self.subscribers.entry(epoch).and_modify(|own| own.wants_offers = wants_offers);
+        self.subscribers
+            .entry(epoch)
+            .and_modify(|own| own.wants_offers = wants_offers && !own.roles.is_empty());
+    }
+
+    /// Sets the roles of a subscriber that get offers.
+    pub fn set_roles(&mut self, state: &State, epoch: u64, roles: BTreeSet<String>) {
+        let Some(own) = self.subscribers.get_mut(&epoch) else { return };
+        if !roles.is_subset(&own.roles) {
+            state.nodes().for_each(|node| own.enqueue(&node.name));
+        }
+        own.roles = roles;
     }
 
     /// Removes the filters of a subscriber.
@@ -104,7 +115,7 @@ impl OfferPool {
         let waits = |own: &&Subscriber| {
             own.wants_offers
                 && own.idle_until.max(own.last_until) <= now
-                && own.unanswered().next().is_none_or(|held| held.since + OFFER_TIMEOUT > now)
+                && own.unanswered().next().is_none_or(|held| held.since + IDLE_TIME > now)
                 && has_quota_left(state, &own.job.project, QuotaUsage::default())
         };
         self.subscribers.values().filter(waits).map(|own| own.job.project.clone()).collect()
@@ -148,30 +159,31 @@ impl OfferPool {
             return self.decline(ids.first().map_or(0, |id| id.epoch), ids, refuse, now);
         };
         let offers: Vec<_> = ids.iter().filter_map(|id| self.remove(*id)).collect();
-        let Some(Offer { id, node, .. }) = offers.first() else { return };
+        let Some(offer @ Offer { id, node, .. }) = offers.first() else { return };
         self.declined.remove(node);
         self.subscribers
             .entry(id.epoch)
-            .and_modify(|own| own.set_filter(node, unused, now + refuse));
+            .and_modify(|own| own.set_filter(offer, unused, now + refuse));
     }
 
     /// Ends offers unused; ignores those that are not valid.
     pub fn decline(&mut self, epoch: u64, ids: &[OfferId], refuse: Millis, now: Timestamp) {
-        let mut unused: BTreeMap<NodeName, Capacity> = BTreeMap::new();
+        let mut unused: BTreeMap<_, (Offer, Capacity)> = BTreeMap::new();
         for id in ids.iter().filter(|id| id.epoch == epoch) {
             if let Some(offer) = self.remove_unused(*id) {
-                unused.entry(offer.node.clone()).or_default().add(&offer);
+                let entry = unused.entry((offer.node.clone(), offer.role.clone()));
+                entry.or_insert_with(|| (offer.clone(), Capacity::default())).1.add(&offer);
             }
         }
         let Some(own) = self.subscribers.get_mut(&epoch) else { return };
-        for (node, capacity) in unused {
-            own.set_filter(&node, capacity, now + refuse.max(FILTER_MIN));
-            (own.last_until, own.idle_until) = (Timestamp(0), now + OFFER_TIMEOUT);
+        for (offer, capacity) in unused.into_values() {
+            own.set_filter(&offer, capacity, now + refuse.max(FILTER_MIN));
+            (own.last_until, own.idle_until) = (Timestamp(0), now + IDLE_TIME);
         }
     }
 
     /// Rescinds the offers that no longer hold, and makes new ones.
-    pub fn round(&mut self, state: &State, now: Timestamp) -> OfferChanges {
+    pub fn round(&mut self, state: &State, timeout: Millis, now: Timestamp) -> OfferChanges {
         let mut changes = OfferChanges::default();
         if self.read_events(state).is_none() {
             self.cluster = None;
@@ -181,9 +193,10 @@ impl OfferPool {
         self.cursor = Some(state.last_event());
         self.has_avoid_rules =
             self.subscribers.values().any(|own| state.avoid_rules(&own.job).next().is_some());
+        self.subscribers.values_mut().for_each(|own| own.expire_filters(now));
         let epochs: Vec<u64> = self.subscribers.keys().copied().collect();
         for epoch in &epochs {
-            changes.rescinded.extend(self.time_out(state, *epoch, now));
+            changes.rescinded.extend(self.time_out(state, *epoch, timeout, now));
         }
         changes.rescinded.extend(self.rescind_over_quota(state));
         while let Some(node) = self.changed.pop_first() {
@@ -191,7 +204,6 @@ impl OfferPool {
             let exists = state.node(&node).is_some();
             self.subscribers.values_mut().filter(|_| exists).for_each(|own| own.enqueue(&node));
         }
-        self.subscribers.values_mut().for_each(|own| own.expire_filters(now));
         let mut checked = 0;
         changes.has_more = true;
         while checked < ROUND_NODES && std::mem::take(&mut changes.has_more) {
@@ -293,20 +305,33 @@ impl OfferPool {
         Some(offer)
     }
 
-    /// Rescinds a subscriber's old offers, if another one wants any.
-    fn time_out(&mut self, state: &State, epoch: u64, now: Timestamp) -> Vec<OfferId> {
-        let is_contended = self.subscribers.iter().any(|(other, own)| {
-            *other != epoch
-                && own.wants_offers
-                && has_quota_left(state, &own.job.project, QuotaUsage::default())
-        });
-        let Some(own) = self.subscribers.get_mut(&epoch).filter(|_| is_contended) else {
+    /// Rescinds a subscriber's offers from before `timeout` that another one would get.
+    fn time_out(
+        &mut self,
+        state: &State,
+        epoch: u64,
+        timeout: Millis,
+        now: Timestamp,
+    ) -> Vec<OfferId> {
+        let others =
+            self.subscribers.iter().filter(|(other, own)| **other != epoch && own.wants_offers);
+        let mut others: Vec<_> = others.map(|(_, other)| other).collect();
+        others.retain(|other| has_quota_left(state, &other.job.project, QuotaUsage::default()));
+        let Some(own) = self.subscribers.get(&epoch).filter(|_| !others.is_empty()) else {
             return Vec::new();
         };
-        let old = own.unanswered().take_while(|held| held.since + OFFER_TIMEOUT <= now);
+        let would_get = |other: &Subscriber, offer: &Offer| {
+            let gpu = if other.takes_gpus { offer.resources.gpu } else { 0 };
+            let all = Resources { gpu, ..offer.resources };
+            let resources = within_quota(state, &other.job.project, QuotaUsage::default(), all);
+            other.next_role(&offer.node, resources, &offer.ports).is_some()
+                && state.node(&offer.node).is_some_and(|node| self.may_use(state, &other.job, node))
+        };
+        let old = own.unanswered().take_while(|held| held.since + timeout <= now);
+        let old = old.filter(|held| others.iter().any(|other| would_get(other, &held.offer)));
         let old: Vec<_> = old.map(|held| held.offer.id).collect();
         if !old.is_empty() {
-            own.last_until = now + TIMEOUT_PENALTY;
+            self.subscribers.entry(epoch).and_modify(|own| own.last_until = now + TIMEOUT_PENALTY);
         }
         old.iter().for_each(|id| drop(self.remove_unused(*id)));
         old
@@ -392,21 +417,23 @@ impl OfferPool {
             let is_usable = node.is_some_and(|node| self.may_use(state, &own.job, node));
             let gpu = if own.takes_gpus { free.resources.gpu } else { 0 };
             let (all, project) = (Resources { gpu, ..free.resources }, own.job.project.clone());
+            let resources = within_quota(state, &project, self.offered_to(&project), all);
+            let Some(own) = self.subscribers.get_mut(&epoch) else { continue };
+            own.mark_checked(name);
+            let role = own.next_role(name, resources, &free.ports);
+            let role = role.filter(|_| is_usable && resources.lacks(SMALLEST_OFFER).is_none());
+            let Some(role) = role.cloned() else { continue };
+            if own.roles.len() > 1 {
+                own.last_role.insert(name.clone(), role.clone());
+            }
             let offer = Offer {
                 id: OfferId { epoch, number: self.last_number + 1 },
                 job: own.job.clone(),
+                role,
                 node: name.clone(),
-                resources: within_quota(state, &project, self.offered_to(&project), all),
+                resources,
                 ports: free.ports.clone(),
             };
-            let Some(own) = self.subscribers.get_mut(&epoch) else { continue };
-            own.mark_checked(name);
-            if !is_usable
-                || offer.resources.lacks(SMALLEST_OFFER).is_some()
-                || own.is_filtered(&offer)
-            {
-                continue;
-            }
             if offer.resources != all {
                 own.enqueue(name);
             }

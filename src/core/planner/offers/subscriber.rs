@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Capacity;
-use crate::model::framework::{Framework, Offer};
+use crate::model::framework::{Framework, Offer, PortRanges};
 use crate::model::name::{JobId, NodeName};
+use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 
 /// An offer that has not been declined or rescinded.
@@ -18,7 +19,11 @@ pub(super) struct HeldOffer {
 pub(super) struct Subscriber {
     pub(super) job: JobId,
     pub(super) takes_gpus: bool,
-    /// It has not suppressed offers, and keeps up with its events.
+    /// Those of its roles that are not suppressed.
+    pub(super) roles: BTreeSet<String>,
+    /// Several roles take turns on each node.
+    pub(super) last_role: BTreeMap<NodeName, String>,
+    /// It has such a role, and keeps up with its events.
     pub(super) wants_offers: bool,
     /// By number, which is by age.
     pub(super) offers: BTreeMap<u64, HeldOffer>,
@@ -29,8 +34,9 @@ pub(super) struct Subscriber {
     /// The nodes that have changed, in order, each with whether it is still unchecked.
     queue: VecDeque<NodeName>,
     queued: BTreeMap<NodeName, bool>,
-    filters: BTreeMap<NodeName, (Timestamp, Capacity)>,
-    filter_ends: BTreeSet<(Timestamp, NodeName)>,
+    /// By node and role.
+    filters: BTreeMap<NodeName, BTreeMap<String, (Timestamp, Capacity)>>,
+    filter_ends: BTreeSet<(Timestamp, NodeName, String)>,
 }
 
 impl Subscriber {
@@ -38,6 +44,8 @@ impl Subscriber {
         Self {
             job: framework.job.clone(),
             takes_gpus: framework.info.gpus,
+            roles: [framework.info.role.clone()].into(),
+            last_role: BTreeMap::new(),
             wants_offers: true,
             offers: BTreeMap::new(),
             last_until: Timestamp(0),
@@ -78,25 +86,41 @@ impl Subscriber {
         self.offers.values().filter(|held| !held.is_accepted)
     }
 
-    pub(super) fn set_filter(&mut self, node: &NodeName, declined: Capacity, until: Timestamp) {
-        if let Some((earlier, _)) = self.filters.insert(node.clone(), (until, declined)) {
-            self.filter_ends.remove(&(earlier, node.clone()));
+    /// Filters the node of an offer for its role.
+    pub(super) fn set_filter(&mut self, offer: &Offer, declined: Capacity, until: Timestamp) {
+        let (node, role) = (&offer.node, &offer.role);
+        let of_node = self.filters.entry(node.clone()).or_default();
+        if let Some((earlier, _)) = of_node.insert(role.clone(), (until, declined)) {
+            self.filter_ends.remove(&(earlier, node.clone(), role.clone()));
         }
-        self.filter_ends.insert((until, node.clone()));
+        self.filter_ends.insert((until, node.clone(), role.clone()));
     }
 
-    /// As in Mesos, a filter does not apply to more than was declined.
-    pub(super) fn is_filtered(&self, offer: &Offer) -> bool {
-        let filter = self.filters.get(&offer.node);
-        filter.is_some_and(|(_, declined)| declined.covers(offer.resources, &offer.ports))
+    /// The role that would be offered this next. As in Mesos, a filter does not apply to more than
+    /// was declined.
+    pub(super) fn next_role(
+        &self,
+        node: &NodeName,
+        resources: Resources,
+        ports: &PortRanges,
+    ) -> Option<&String> {
+        let unfiltered = self.roles.iter().filter(|role| {
+            let filter = self.filters.get(node).and_then(|all| all.get(*role));
+            filter.is_none_or(|(_, declined)| !declined.covers(resources, ports))
+        });
+        unfiltered.min_by_key(|role| Some(*role) <= self.last_role.get(node))
     }
 
     pub(super) fn expire_filters(&mut self, now: Timestamp) {
-        while self.filter_ends.first().is_some_and(|(until, _)| *until <= now)
-            && let Some((_, node)) = self.filter_ends.pop_first()
+        while self.filter_ends.first().is_some_and(|(until, ..)| *until <= now)
+            && let Some((_, node, role)) = self.filter_ends.pop_first()
         {
-            self.filters.remove(&node);
+            let mut rest = self.filters.remove(&node).unwrap_or_default();
+            rest.remove(&role);
             self.enqueue(&node);
+            if !rest.is_empty() {
+                self.filters.insert(node, rest);
+            }
         }
     }
 }

@@ -45,7 +45,7 @@ impl Master {
         self.leader.settle();
         let Leader { cluster, planner } = &mut self.leader;
         self.pool.set_reserved(planner.reserved_nodes().clone());
-        let changes = self.pool.round(&cluster.state, cluster.now);
+        let changes = self.pool.round(&cluster.state, Millis(5000), cluster.now);
         planner.set_framework_projects(self.pool.waiting_projects(&cluster.state, cluster.now));
         changes
     }
@@ -206,4 +206,49 @@ fn only_acknowledged_tasks_expire() {
     let state = &master.leader.cluster.state;
     assert!(state.alloc(kept).is_some() && state.alloc(AllocId(kept.0 + 1)).is_none());
     assert!(state.alloc_count() > FRAMEWORK_ENDED_TASKS_KEPT);
+}
+
+#[test]
+fn an_offer_is_held_until_another_framework_would_get_its_node() {
+    let mut master = Master::new(1);
+    let idle = master.subscribe("a");
+    let offer = master.offer_after(0);
+    master.decline(&offer, HOUR);
+    master.subscribe("b");
+    let held = master.offer_after(0);
+    assert_eq!(master.round_after(300_000).rescinded, []);
+    master.pool.revive(idle);
+    let OfferChanges { rescinded, offered, .. } = master.round_after(0);
+    assert_eq!((rescinded, offered[0].id.epoch), (vec![held.id], idle));
+}
+
+#[test]
+fn roles_take_turns_and_have_their_own_filters() {
+    let mut master = Master::new(1);
+    let epoch = master.subscribe("a");
+    master.pool.set_roles(&master.leader.cluster.state, epoch, ["x".into(), "y".into()].into());
+    for (role, refuse) in [("x", Millis(0)), ("y", HOUR), ("x", Millis(0)), ("x", HOUR)] {
+        let offer = master.offer_after(100);
+        assert_eq!(offer.role, role);
+        master.decline(&offer, refuse);
+    }
+    assert_eq!(master.round_after(100).offered, []);
+}
+
+#[test]
+fn a_task_outlasts_the_loss_of_its_node_for_75_seconds() {
+    let mut master = Master::new(1);
+    master.subscribe("a");
+    let offer = master.offer_after(0);
+    let task = master.commit(&offer, "t", 1).unwrap();
+    master.leader.cluster.apply(Command::SetNodeState {
+        agent_id: Node::example("n0").spec.agent_id,
+        node: offer.node,
+        state: crate::model::node::NodeState::Lost,
+        reason: crate::model::reason::Reason::NONE,
+    });
+    for (millis, has_ended) in [(74_000, false), (1000, true)] {
+        master.round_after(millis);
+        assert_eq!(master.leader.cluster.state.alloc(task).unwrap().ended(), has_ended);
+    }
 }

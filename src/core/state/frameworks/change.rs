@@ -35,6 +35,8 @@ pub enum FrameworkChange {
     Kill { job: JobId, epoch: u64, task: String },
     /// Closes a task that has ended.
     Acknowledge { alloc: AllocId },
+    /// Changes what it has declared.
+    Update { job: JobId, epoch: u64, info: FrameworkInfo },
 }
 
 impl From<FrameworkChange> for Command {
@@ -53,6 +55,7 @@ impl Change for FrameworkChange {
             Self::Launch { tasks, .. } if tasks.iter().any(|task| task.spec.needs_format_4()) => {
                 FOURTH
             }
+            Self::Update { .. } => FOURTH,
             _ => THIRD,
         }
     }
@@ -74,6 +77,10 @@ impl Change for FrameworkChange {
             }
             Self::Disconnect { job, epoch, grace } => {
                 context.disconnect_framework(context.subscribed(job, *epoch)?, *grace);
+            }
+            Self::Update { job, epoch, info } => {
+                let known = context.subscribed(job, *epoch)?;
+                context.state.frameworks.put(Framework { info: info.clone(), ..known });
             }
             Self::Teardown { job, epoch } => {
                 context.subscribed(job, *epoch)?;

@@ -14,7 +14,7 @@ use crate::control::admission::{AdmittedJob, MissingSecret};
 use crate::control::{Caller, Problem, admission};
 use crate::limits::LAUNCH_TASKS_MAX;
 use crate::listener::audit_denial;
-use crate::model::framework::OfferId;
+use crate::model::framework::{LABEL_IGNORED, OfferId};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::planner::offers::Capacity;
@@ -183,6 +183,11 @@ impl Scheduler {
         rest.take(&spec).map_err(Invalid)?;
         if let Some(refusal) = refusal_when_empty(state, &spec, node) {
             return Err(Invalid(format!("node {name} can't run the task: {refusal}")));
+        }
+        if let Some(ignored) = spec.tasks.iter().find_map(|task| task.labels.get(LABEL_IGNORED))
+            && !own.has_logged_ignored.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(job = %own.framework.job, ignored, "parameters for Docker have no effect");
         }
         *left = rest;
         Ok(spec)

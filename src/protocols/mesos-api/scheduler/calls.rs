@@ -10,11 +10,12 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt as _;
-use orch_mesos::call::{self, CallKind};
-use orch_mesos::event;
+use orch_mesos::call::{self, CallKind, FrameworkRoles, TaskRef};
 use orch_mesos::status::{TaskState, TaskStatus};
+use orch_mesos::{event, protobuf};
 
 use super::Scheduler;
+use super::roles::authorize;
 use super::stream::EventSender;
 use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
 use super::updates::final_uuid;
@@ -25,16 +26,15 @@ use crate::discovery::no_leader;
 use crate::http::extract::{body_within, media_type};
 use crate::http::listener::ConnectionOwner;
 use crate::limits::{MESOS_CALL_BYTES_MAX, MESOS_STREAMS_MAX};
-use crate::listener::{MesosListener, as_subscriber, error_response, require_token};
-use crate::model::access::{Kind, Permission, Verb};
-use crate::model::framework::FrameworkInfo;
-use crate::model::name::ProjectName;
+use crate::listener::{MesosListener, as_subscriber, error_response};
+use crate::model::node::NodeState;
 use crate::model::time::Millis;
 use crate::state::frameworks::FrameworkChange;
 use crate::state::{Command, Reply, State};
 
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 const JSON: &str = "application/json";
+const PROTOBUF: &str = "application/x-protobuf";
 /// Smaller calls are parsed without a change of threads, which would take longer.
 const INLINE_BYTES: usize = 16 << 10;
 /// For how long a large reconciliation waits for its answers to be read.
@@ -47,19 +47,22 @@ fn not_subscribed() -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
 }
 
-fn check_media_types(headers: &HeaderMap) -> Result<(), Problem> {
+/// The media types of the call and of events. Those are in JSON if the client accepts that.
+fn media_types(headers: &HeaderMap) -> Result<(String, &'static str), Problem> {
     let refuse = |status, header: &str, value: &str| {
-        let detail = format!("{header}: {value} is not supported; use {JSON}");
+        let detail = format!("{header}: {value} is not supported; use {JSON} or {PROTOBUF}");
         Err(Problem::new(status, "unsupported_media_type", detail))
     };
     let sent = media_type(headers).unwrap_or_else(|| "none".to_owned());
     let wanted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or(JSON);
-    if sent != JSON {
+    if sent != JSON && sent != PROTOBUF {
         refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Content-Type", &sent)
-    } else if ![JSON, "application/*", "*/*"].iter().any(|known| wanted.contains(known)) {
-        refuse(StatusCode::NOT_ACCEPTABLE, "Accept", wanted)
+    } else if [JSON, "application/*", "*/*"].iter().any(|known| wanted.contains(known)) {
+        Ok((sent, JSON))
+    } else if wanted.contains(PROTOBUF) {
+        Ok((sent, PROTOBUF))
     } else {
-        Ok(())
+        refuse(StatusCode::NOT_ACCEPTABLE, "Accept", wanted)
     }
 }
 
@@ -83,7 +86,7 @@ impl Scheduler {
         request: Request,
     ) -> Result<Response, Problem> {
         let (parts, body) = request.into_parts();
-        check_media_types(&parts.headers)?;
+        let (sent, accepted) = media_types(&parts.headers)?;
         let own = self.subscription(&parts.headers);
         // A caller is not authenticated yet, since its secret may be in the body.
         let max = if own.is_some() { MESOS_CALL_BYTES_MAX } else { 4 * INLINE_BYTES };
@@ -94,22 +97,32 @@ impl Scheduler {
                 problem
             }
         })?;
-        let call = match body.len() {
-            ..INLINE_BYTES => call::parse(&body),
-            bytes => self.context.work.parse(bytes, move || call::parse(&body)).await?,
+        let bytes = body.len();
+        let parse = move || match sent.as_str() {
+            PROTOBUF => call::parse(protobuf::call_to_json(&body)?.as_bytes()),
+            _ => call::parse(&body),
+        };
+        let call = if bytes < INLINE_BYTES {
+            parse()
+        } else {
+            self.context.work.parse(bytes, parse).await?
         };
         let call = call.map_err(Problem::bad_request)?;
-        if let CallKind::Subscribe { info, suppressed, secret } = call.kind {
+        if let CallKind::Subscribe { info, roles, secret } = call.kind {
             // A server without tokens tracks no connections, and ignores the secret.
             let connection = parts.extensions.get::<Arc<TrackedConnection>>().cloned();
             let caller = match secret.filter(|_| own.is_none()).zip(connection.as_deref()) {
                 Some((secret, connection)) => listener.identify(&caller, connection, secret).await,
                 None => caller,
             };
-            let project = authorize(&caller, &info)?;
+            let known = call
+                .framework_id
+                .as_ref()
+                .and_then(|id| self.state().frameworks().find(id).cloned());
+            let project = authorize(&caller, &info, known.as_deref())?;
             let change = FrameworkChange::Subscribe { id: call.framework_id, project, info };
             let caller = as_subscriber(&caller, &caller);
-            return self.subscribe(listener, (&caller, connection), change, suppressed).await;
+            return self.subscribe(listener, (&caller, connection), change, roles, accepted).await;
         }
         let own = own.filter(|own| call.framework_id.as_ref() == Some(&own.framework.id));
         let own = own.ok_or_else(not_subscribed)?;
@@ -117,8 +130,9 @@ impl Scheduler {
         if let Some(owner) = parts.extensions.get::<ConnectionOwner>() {
             owner.set(Arc::downgrade(&own));
         }
+        let is_update = matches!(call.kind, CallKind::Update { .. });
         self.execute(&own, &as_subscriber(&own.caller, &caller), call.kind).await?;
-        Ok(StatusCode::ACCEPTED.into_response())
+        Ok(if is_update { StatusCode::OK } else { StatusCode::ACCEPTED }.into_response())
     }
 
     /// Whether a request has the ID of an open stream.
@@ -164,7 +178,8 @@ impl Scheduler {
         listener: &MesosListener,
         (caller, connection): (&Caller, Option<Arc<TrackedConnection>>),
         change: FrameworkChange,
-        is_suppressed: bool,
+        roles: FrameworkRoles,
+        media_type: &'static str,
     ) -> Result<Response, Problem> {
         let slot = self.context.stream_slot(caller)?;
         let stream_id =
@@ -197,9 +212,10 @@ impl Scheduler {
                     connection,
                     stream_id: stream_id.clone(),
                     events: events.clone(),
-                    is_suppressed: is_suppressed.into(),
+                    roles: roles.into(),
                     is_leaving: false.into(),
                     logged_period: 0.into(),
+                    has_logged_ignored: false.into(),
                     launches: Default::default(),
                 };
                 all.add(&state, Arc::new(own));
@@ -212,10 +228,13 @@ impl Scheduler {
             }
             Err(problem) => return Err(problem),
         }
-        let body = events.receiver(self.wake.clone()).inspect(move |_| {
+        let body = events.receiver(self.wake.clone()).map(move |record| {
             let _held = &slot;
+            record.map(
+                |json| if media_type == PROTOBUF { protobuf::event_from_json(&json) } else { json },
+            )
         });
-        let headers = [(CONTENT_TYPE, JSON), (STREAM_ID, stream_id.as_str())];
+        let headers = [(CONTENT_TYPE, media_type), (STREAM_ID, stream_id.as_str())];
         Ok((headers, Body::from_stream(body)).into_response())
     }
 
@@ -233,11 +252,12 @@ impl Scheduler {
             CallKind::Accept { offers, refuse, .. } | CallKind::Decline { offers, refuse } => {
                 self.decline(own, &offers, refuse);
             }
-            CallKind::Revive => {
-                own.is_suppressed.store(false, Ordering::Relaxed);
+            CallKind::Revive { roles } => {
+                self.set_wanted(own, &roles, true);
                 self.lock().pool.revive(epoch);
             }
-            CallKind::Suppress => own.is_suppressed.store(true, Ordering::Relaxed),
+            CallKind::Suppress { roles } => self.set_wanted(own, &roles, false),
+            CallKind::Update { info, roles } => self.update(own, caller, info, roles).await?,
             CallKind::Kill { task } => self.kill(own, caller, task).await?,
             CallKind::Acknowledge { task, uuid } => self.acknowledge(own, &task, &uuid).await?,
             CallKind::Reconcile { tasks } => self.reconcile(own, &tasks).await?,
@@ -262,11 +282,16 @@ impl Scheduler {
         );
     }
 
-    async fn kill(&self, own: &Subscription, caller: &Caller, task: String) -> Result<(), Problem> {
+    async fn kill(
+        &self,
+        own: &Subscription,
+        caller: &Caller,
+        task: TaskRef,
+    ) -> Result<(), Problem> {
         let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
-        let is_open = |state: Arc<State>| state.frameworks().task(&job, &task).is_some();
+        let is_open = |state: Arc<State>| state.frameworks().task(&job, &task.id).is_some();
         if is_open(self.state()) || is_open(self.state_after_launches(own).await?) {
-            match self.commit(caller, FrameworkChange::Kill { job, epoch, task }).await {
+            match self.commit(caller, FrameworkChange::Kill { job, epoch, task: task.id }).await {
                 // Its end was acknowledged meanwhile.
                 Err(problem) if problem.status == StatusCode::NOT_FOUND => Ok(()),
                 other => other.map(drop),
@@ -311,7 +336,7 @@ impl Scheduler {
         is_current.then_some(state).ok_or_else(not_subscribed)
     }
 
-    async fn reconcile(&self, own: &Subscription, tasks: &[String]) -> Result<(), Problem> {
+    async fn reconcile(&self, own: &Subscription, tasks: &[TaskRef]) -> Result<(), Problem> {
         let (mut state, job) = (self.state_after_launches(own).await?, &own.framework.job);
         let all = tasks.is_empty().then(|| state.frameworks().open_allocs(job));
         let mut known: Vec<_> = all.into_iter().flatten().collect();
@@ -328,12 +353,14 @@ impl Scheduler {
                 }
                 state = self.state_after_launches(own).await?;
             }
-            match state.frameworks().task(job, task) {
+            let node = task.agent.as_ref().and_then(|name| state.node(&name.parse().ok()?));
+            let is_gone = node.is_some_and(|node| node.state == NodeState::Ready);
+            match state.frameworks().task(job, &task.id) {
                 Some(alloc) => known.push(alloc),
                 None => own.send_update(&TaskStatus::from_master(
-                    task,
-                    None,
-                    TaskState::Unknown,
+                    &task.id,
+                    task.agent.as_deref(),
+                    if is_gone { TaskState::Gone } else { TaskState::Unknown },
                     "REASON_RECONCILIATION",
                     "task is unknown: it was never started, or its end was acknowledged".to_owned(),
                     self.context.consensus.state_time(),
@@ -345,17 +372,4 @@ impl Scheduler {
         }
         Ok(())
     }
-}
-
-/// The project of a framework, if the caller may run jobs of any name in it.
-fn authorize(caller: &Caller, info: &FrameworkInfo) -> Result<ProjectName, Problem> {
-    require_token(caller)?;
-    let project = match info.role.as_str() {
-        "*" | "" => ProjectName::default(),
-        role => role.parse().map_err(|why| {
-            Problem::bad_request(format!("role: {role:?} is not a valid name of a project: {why}"))
-        })?,
-    };
-    caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
-    Ok(project)
 }

@@ -87,7 +87,7 @@ impl Scheduler {
         let exchange = &self.context.offers;
         all.pool.set_reserved(exchange.reserved_nodes.borrow().clone());
         let (state, now) = (self.state(), self.context.consensus.log_time());
-        let has_more = all.round(&state, now);
+        let has_more = all.round(&state, self.offer_timeout, now);
         exchange.waiting_projects.send_replace(all.pool.waiting_projects(&state, now));
         has_more
     }

@@ -6,6 +6,7 @@
 mod accept;
 mod calls;
 mod event_loop;
+mod roles;
 mod stream;
 mod subscriptions;
 mod updates;
@@ -19,11 +20,13 @@ pub(super) use self::event_loop::SchedulerLoop;
 use self::subscriptions::Subscriptions;
 use crate::control::Context;
 use crate::model::framework::Offer;
+use crate::model::time::Millis;
 use crate::state::State;
 
 /// The connected frameworks of this server.
 pub(super) struct Scheduler {
     context: Context,
+    offer_timeout: Millis,
     subscriptions: Mutex<Subscriptions>,
     /// Requests a round of the event loop.
     wake: Arc<Notify>,
@@ -32,9 +35,9 @@ pub(super) struct Scheduler {
 }
 
 impl Scheduler {
-    pub(super) fn new(context: Context) -> Arc<Self> {
+    pub(super) fn new(context: Context, offer_timeout: Millis) -> Arc<Self> {
         let (subscriptions, wake, subscribing) = Default::default();
-        Arc::new(Self { context, subscriptions, wake, subscribing })
+        Arc::new(Self { context, offer_timeout, subscriptions, wake, subscribing })
     }
 
     pub(super) fn offers(&self) -> Vec<Offer> {

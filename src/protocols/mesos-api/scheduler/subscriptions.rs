@@ -1,9 +1,10 @@
 //! The subscriptions of one term, and a round of sending them updates and offers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use orch_mesos::call::FrameworkRoles;
 use orch_mesos::event;
 use orch_mesos::status::TaskStatus;
 
@@ -11,6 +12,7 @@ use super::stream::{EventSender, StreamEnd};
 use super::updates::UpdateQueue;
 use crate::control::Caller;
 use crate::control::revocation::TrackedConnection;
+use crate::model::allocation::AllocStatus;
 use crate::model::framework::Framework;
 use crate::model::name::JobId;
 use crate::model::node::NodeState;
@@ -33,11 +35,12 @@ pub(super) struct Subscription {
     pub(super) events: EventSender,
     /// The stream's connection, if the server checks tokens.
     pub(super) connection: Option<Arc<TrackedConnection>>,
-    pub(super) is_suppressed: AtomicBool,
+    pub(super) roles: parking_lot::Mutex<FrameworkRoles>,
     /// It has sent `TEARDOWN`, so that its removal is no error.
     pub(super) is_leaving: AtomicBool,
     /// The last period in which an invalid task was logged.
     pub(super) logged_period: AtomicU64,
+    pub(super) has_logged_ignored: AtomicBool,
     /// Each `ACCEPT` holds it for reading. A task counts as unknown only after they have ended.
     pub(super) launches: tokio::sync::RwLock<()>,
 }
@@ -78,11 +81,19 @@ impl Subscriptions {
         updates.restart();
         updates.mark_changed(state.frameworks().open_allocs(job));
         self.pool.subscribe(state, &own.framework);
+        self.update_roles(state, &own);
         self.connected.insert(job.clone(), own);
     }
 
+    pub(super) fn update_roles(&mut self, state: &State, own: &Subscription) {
+        let roles = own.roles.lock();
+        let wanted =
+            roles.iter().filter(|(_, is_wanted)| **is_wanted).map(|(role, _)| role.clone());
+        self.pool.set_roles(state, own.framework.epoch, wanted.collect());
+    }
+
     /// Returns whether another round is due at once.
-    pub(super) fn round(&mut self, state: &State, now: Timestamp) -> bool {
+    pub(super) fn round(&mut self, state: &State, offer_timeout: Millis, now: Timestamp) -> bool {
         self.remove_ended(state);
         self.read_events(state);
         let mut has_more = false;
@@ -98,10 +109,9 @@ impl Subscriptions {
             }
             has_more |= sent == ROUND_UPDATES;
             let keeps_up = own.events.has_capacity() && !updates.is_full();
-            let is_wanted = keeps_up && !own.is_suppressed.load(Ordering::Relaxed);
-            self.pool.set_wanted(own.framework.epoch, is_wanted);
+            self.pool.set_wanted(own.framework.epoch, keeps_up);
         }
-        let changes = self.pool.round(state, now);
+        let changes = self.pool.round(state, offer_timeout, now);
         let is_heartbeat_due = self.heartbeat_at <= now;
         if is_heartbeat_due {
             self.heartbeat_at = now + HEARTBEAT_INTERVAL;
@@ -155,12 +165,16 @@ impl Subscriptions {
             }
             return;
         };
+        let mut failed = BTreeSet::new();
         for record in events {
             match &record.event {
                 Event::AllocChanged {
                     change: AllocChange::Placed | AllocChange::Removed, ..
                 } => {}
-                Event::AllocChanged { alloc, job, .. } => {
+                Event::AllocChanged { alloc, job, node, status, .. } => {
+                    if *status == AllocStatus::Lost && self.connected.contains_key(job) {
+                        failed.insert((job.clone(), node.clone()));
+                    }
                     self.updates
                         .get_mut(job)
                         .into_iter()
@@ -169,13 +183,19 @@ impl Subscriptions {
                 Event::NodeChanged { node, change: NodeChange::State, state, .. }
                     if *state != NodeState::Ready =>
                 {
-                    for own in self.connected.values() {
-                        own.events.send(event::agent_failure(node));
-                    }
+                    failed.extend(self.connected.keys().map(|job| (job.clone(), node.clone())));
                 }
                 // It has ended all subscriptions.
                 Event::Restored => self.updates.clear(),
                 _ => {}
+            }
+        }
+        // Not while tasks wait for their node: the framework would start them again.
+        for (job, node) in failed {
+            if state.node(&node).is_none_or(|node| node.state != NodeState::Ready)
+                && state.allocs_on(&node).all(|alloc| alloc.job != job || alloc.ended())
+            {
+                self.connected[&job].events.send(event::agent_failure(&node));
             }
         }
     }

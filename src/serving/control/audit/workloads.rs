@@ -70,6 +70,9 @@ impl AuditDetails for FrameworkChange {
             Self::Subscribe { id, project, info } => {
                 json!({ "call": "SUBSCRIBE", "framework": info.name, "id": id, "project": project })
             }
+            Self::Update { job, .. } => {
+                json!({ "call": "UPDATE_FRAMEWORK", "job": job.to_string() })
+            }
             Self::Teardown { job, .. } => json!({ "call": "TEARDOWN", "job": job.to_string() }),
             Self::Launch { job, .. } => json!({ "call": "ACCEPT", "job": job.to_string() }),
             Self::Kill { job, task, .. } => {
