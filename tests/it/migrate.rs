@@ -160,7 +160,7 @@ fn containers_are_taken_over_where_they_run() {
     let (there, gone) = (running(1, "n1", 31_001), running(3, "n1", 31_003));
     let file = source(&cluster, "gone.json", &app(2, &[there.clone(), gone]));
     let nowhere = cluster.orch(&["migrate", "marathon", &file, "--adopt"]).code(4);
-    nowhere.says(&["no container with MESOS_TASK_ID=", "orch starts a new one"]);
+    nowhere.says(&["no container with MESOS_TASK_ID=", "once orch runs a new one"]);
     let file =
         source(&cluster, "far.json", &app(2, &[running(1, "elsewhere.example.com", 31_001)]));
     let far = cluster.orch(&["migrate", "marathon", &file, "--adopt"]).code(4);

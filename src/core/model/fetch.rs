@@ -102,6 +102,15 @@ impl TaskSpec {
         }
     }
 
+    /// Its memory limit on a node. Mesos added that of its executor to what a task reserved.
+    pub fn memory_limit(&self) -> Option<u64> {
+        const EXECUTOR_BYTES: u64 = 32 << 20;
+        let limit = self.resources.memory?;
+        let is_raised =
+            self.legacy_environment.is_some() && limit == self.resources.reserved().memory;
+        Some(if is_raised { limit.saturating_add(EXECUTOR_BYTES) } else { limit })
+    }
+
     /// Whether it is a process with volumes, which release 0.2.0 can't start.
     pub fn is_process_with_volumes(&self) -> bool {
         self.runtime == TaskRuntime::Process && !self.volumes.is_empty()

@@ -228,6 +228,12 @@ fn global_findings(roots: &BTreeSet<String>) -> Vec<Finding> {
         "set limits: { cpu: N } if yours did",
     );
     notes.adapted(
+        "mem",
+        "",
+        "a task is killed 32 MiB above it; Mesos did not limit a process without cgroups/mem",
+        "raise it, or set limits: { memory: unlimited }",
+    );
+    notes.adapted(
         "upgradeStrategy",
         "",
         "a failed deployment automatically reverts to the last good version",

@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use tower_http::catch_panic::CatchPanicLayer;
 
 use super::discovery::{self, MasterAddress, MesosDiscovery};
+use super::metrics::EndedTasks;
 use super::scheduler::{Scheduler, SchedulerLoop};
 use super::{SCHEDULER_PATH, reads};
 use crate::consensus::controller::Supervisor;
@@ -51,6 +52,7 @@ pub(super) struct MesosListener {
     pub(super) address: MasterAddress,
     pub(super) started_at: Timestamp,
     origins: Origins,
+    pub(super) ended: Mutex<EndedTasks>,
     /// A minute, and the addresses whose calls of libmesos were logged in it.
     libmesos_logged: Mutex<(u64, BTreeSet<IpAddr>)>,
 }
@@ -72,16 +74,19 @@ pub fn start(
             started_at: context.clock.now(),
             origins: Origins::new(&context).under_any_name(),
             libmesos_logged: Mutex::default(),
+            ended: Mutex::default(),
             config,
         });
         supervisor.spawn(SchedulerLoop(shared.scheduler.clone()));
-        let mut router = Router::new();
+        // `/redirect` leads here.
+        let mut router = Router::new().route("/", get(|| async { "Mesos' API of orch\n" }));
         for prefix in ["", "/master"] {
             router = router.route(&format!("{prefix}{SCHEDULER_PATH}"), post(call));
             for (name, handler) in reads::routes().into_iter().chain([("redirect", get(redirect))])
             {
                 router = router
                     .route(&format!("{prefix}/{name}.json"), handler.clone())
+                    .route(&format!("{prefix}/{name}/"), handler.clone())
                     .route(&format!("{prefix}/{name}"), handler);
             }
         }

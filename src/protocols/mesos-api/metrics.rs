@@ -1,11 +1,19 @@
-//! The figures of `/metrics/snapshot`. Those of ended tasks count the ones that are still kept.
+//! The figures of `/metrics/snapshot`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::FrameworkCatalog;
 use super::render::{scalars, sum};
+use crate::model::name::AllocId;
 use crate::model::node::NodeState;
 use crate::state::State;
+
+/// Totals that don't fall when tasks expire. They are updated by reads, and cost nothing without.
+#[derive(Default)]
+pub(super) struct EndedTasks {
+    counted: BTreeSet<AllocId>,
+    totals: BTreeMap<&'static str, usize>,
+}
 
 /// The numbers of nodes that accept tasks, of other connected ones, and of lost ones.
 pub(super) fn agent_counts(state: &State) -> [usize; 3] {
@@ -15,7 +23,10 @@ pub(super) fn agent_counts(state: &State) -> [usize; 3] {
 }
 
 /// The figures of the cluster, by Mesos' names.
-pub(super) fn of_cluster(catalog: &FrameworkCatalog<'_>) -> BTreeMap<String, f64> {
+pub(super) fn of_cluster(
+    catalog: &FrameworkCatalog<'_>,
+    ended: &mut EndedTasks,
+) -> BTreeMap<String, f64> {
     let (state, mut all) = (catalog.state, BTreeMap::new());
     let mut put = |name: &str, value: f64| all.insert(format!("master/{name}"), value);
     let nodes = || state.nodes().filter(|node| node.state == NodeState::Ready);
@@ -28,7 +39,14 @@ pub(super) fn of_cluster(catalog: &FrameworkCatalog<'_>) -> BTreeMap<String, f64
             put(&format!("{name}_revocable_{figure}"), 0.0);
         }
     }
-    for (name, count) in catalog.count_states(state.allocs().map(|alloc| &**alloc)) {
+    let (done, live): (Vec<_>, Vec<_>) =
+        state.allocs().map(|alloc| &**alloc).partition(|alloc| alloc.ended());
+    for alloc in done.into_iter().filter(|alloc| ended.counted.insert(alloc.id)) {
+        *ended.totals.entry(catalog.state_of(alloc)).or_default() += 1;
+    }
+    ended.counted.retain(|id| state.alloc(*id).is_some());
+    for (name, count) in catalog.count_states(live.into_iter()) {
+        let count = count + ended.totals.get(name).unwrap_or(&0);
         put(&name.to_lowercase().replace("task_", "tasks_"), count as f64);
     }
     let [active, inactive, lost] = agent_counts(state);

@@ -31,6 +31,7 @@ enum StateEndpoint {
     Agents,
     Frameworks,
     Tasks,
+    Roles,
 }
 
 /// The parameters of all of them.
@@ -46,7 +47,7 @@ struct ReadParameters {
 }
 
 /// The endpoints by name.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<MesosListener>>); 8] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<MesosListener>>); 9] {
     let of_state = |endpoint: StateEndpoint| {
         get(
             move |State(shared): State<Arc<MesosListener>>,
@@ -68,6 +69,7 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<MesosListener>>); 8] 
         ("state-summary", of_state(StateEndpoint::Summary)),
         ("slaves", of_state(StateEndpoint::Agents)),
         ("frameworks", of_state(StateEndpoint::Frameworks)),
+        ("roles", of_state(StateEndpoint::Roles)),
         ("tasks", of_state(StateEndpoint::Tasks)),
     ]
 }
@@ -85,7 +87,9 @@ async fn read_metrics(shared: Arc<MesosListener>, caller: Caller) -> Result<Resp
     let uptime = context.clock.now().since(shared.started_at).as_duration();
     blocking(&context, move || {
         let (server, offers) = (Caller::internal(None, Vec::new()), shared.scheduler.offers());
-        let mut all = metrics::of_cluster(&FrameworkCatalog::new(&state, &server, &offers));
+        let catalog = FrameworkCatalog::new(&state, &server, &offers);
+        let mut all = metrics::of_cluster(&catalog, &mut shared.ended.lock());
+        all.insert("master/tasks_error".to_owned(), shared.scheduler.invalid_tasks() as f64);
         // Like Mesos, so that sums over all masters are right.
         if !leads {
             all.values_mut().for_each(|value| *value = 0.0);
@@ -139,7 +143,7 @@ fn fields(
         StateEndpoint::Summary => json!({ "hostname": own["hostname"] }),
         StateEndpoint::Agents => json!({ "recovered_slaves": [] }),
         StateEndpoint::Frameworks => json!({ "unregistered_frameworks": [] }),
-        StateEndpoint::Tasks => json!({}),
+        StateEndpoint::Tasks | StateEndpoint::Roles => json!({}),
         StateEndpoint::State => {
             let [active, inactive, lost] =
                 if catalog.sees_nodes { metrics::agent_counts(catalog.state) } else { [0; 3] };
@@ -182,6 +186,7 @@ fn write_lists(
         }
         StateEndpoint::Agents => catalog.write_agents(out, query.slave_id.as_deref(), false),
         StateEndpoint::Frameworks => catalog.write_frameworks(out),
+        StateEndpoint::Roles => catalog.write_roles(out),
         StateEndpoint::Tasks => {
             let mut tasks: Vec<_> = catalog.tasks().collect();
             if let Some(id) = &query.task_id {

@@ -191,6 +191,20 @@ impl FrameworkCatalog<'_> {
     }
 
     /// Writes `frameworks` and `completed_frameworks`, with their tasks.
+    pub(super) fn write_roles(&self, out: &mut Vec<u8>) {
+        let mut roles = BTreeMap::<&str, (Vec<&str>, Resources)>::new();
+        for one in self.frameworks.iter().filter(|one| one.removed_at.is_none()) {
+            let (ids, used) =
+                roles.entry(one.stored.map_or("*", |one| &one.info.role)).or_default();
+            ids.push(&one.id);
+            *used = used.plus(sum(one.live.iter().map(|alloc| alloc.reserved)));
+        }
+        let roles = roles.into_iter().map(|(name, (ids, used))| {
+            json!({ "name": name, "weight": 1.0, "frameworks": ids, "resources": resources(used, []) })
+        });
+        write_values(out, "roles", roles);
+    }
+
     pub(super) fn write_frameworks(&self, out: &mut Vec<u8>) {
         for (name, is_removed) in [("frameworks", false), ("completed_frameworks", true)] {
             let all = self.frameworks.iter().filter(|one| one.removed_at.is_some() == is_removed);

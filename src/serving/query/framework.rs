@@ -1,7 +1,7 @@
 //! Converts a Mesos framework to the API's JSON type, and describes its state.
 
 use crate::model::allocation::AllocStatus;
-use crate::model::framework::Disconnection;
+use crate::model::framework::{Disconnection, LABEL_IGNORED};
 use crate::model::name::JobId;
 use crate::state::{Job, State};
 use crate::view::framework::FrameworkStatus;
@@ -46,6 +46,10 @@ pub(crate) fn summary(state: &State, id: &JobId) -> String {
     ];
     for (count, what) in others.into_iter().filter(|(count, _)| *count > 0) {
         tasks.push_str(&format!(", {count} {what}"));
+    }
+    let newest = state.newest_of(id).next().and_then(|alloc| alloc.own_spec.as_ref());
+    if let Some(ignored) = newest.and_then(|spec| spec.tasks.first()?.labels.get(LABEL_IGNORED)) {
+        tasks.push_str(&format!("; parameters without effect: {ignored}"));
     }
     match disconnection(state, id) {
         Some(text) => format!("is {text}; {tasks}"),

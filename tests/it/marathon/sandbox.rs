@@ -110,6 +110,8 @@ fn containers_have_a_sandbox_and_those_of_a_pod_share_localhost_and_volumes() {
     let label = format!("label=MESOS_TASK_ID={}", each(&marathon.tasks("/web", 1), "id")[0]);
     let id = docker(&["ps", "--quiet", "--filter", &label]).unwrap();
     docker(&["exec", id.trim(), "test", "-e", "/mnt/mesos/sandbox/ok"]).unwrap();
+    let limit = crate::support::docker::inspect(id.trim())["HostConfig"]["Memory"].as_f64();
+    assert_eq!(limit, marathon.app("/web")["mem"].as_f64().map(|mem| (mem + 32.0) * 1_048_576.0));
 
     let container = |name: &str, script: &str| {
         json!({

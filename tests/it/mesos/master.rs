@@ -109,13 +109,17 @@ fn read_endpoints_show_nodes_frameworks_and_jobs() {
         ("frameworks", "frameworks"),
         ("metrics/snapshot", "master/elected"),
         ("version", "version"),
+        ("roles", "roles"),
     ] {
-        for (prefix, suffix) in [("", ""), ("", ".json"), ("/master", ""), ("/master", ".json")] {
+        for (prefix, suffix) in
+            [("", "/"), ("", ""), ("", ".json"), ("/master", ""), ("/master", ".json")]
+        {
             let path = format!("{prefix}/{name}{suffix}");
             assert!(!http.get(&path).ok().value()[key].is_null(), "{path} lacks {key}");
         }
     }
     http.get("/health").ok();
+    http.get("/").ok();
     http.get("/master/health").ok();
 
     let state = read_until(master, "/master/state.json", |state| {
@@ -138,4 +142,10 @@ fn read_endpoints_show_nodes_frameworks_and_jobs() {
     read_until(master, "/metrics/snapshot", |all| {
         all["master/tasks_running"] == 2.0 && all["master/cpus_used"] == 1.5
     });
+    assert_eq!(named(&http.get("/roles").ok().value()["roles"], "*")["resources"]["cpus"], 1.5);
+    assert_eq!(framework.launch(&task("invalid", ""))["state"], "TASK_ERROR");
+    cluster.orch(&["stop", "etl", "--purge"]).ok();
+    read_until(master, "/frameworks", |all| !all.to_string().contains("broken"));
+    let all = http.get("/metrics/snapshot").ok().value();
+    assert!(all["master/tasks_error"] == 1.0 && all["master/tasks_failed"] == 1.0, "{all}");
 }

@@ -298,7 +298,7 @@ impl AllocReconciler {
             .tasks
             .iter()
             .find(|spec| spec.name == key.task)
-            .and_then(|spec| spec.resources.memory);
+            .and_then(|spec| spec.memory_limit());
         let verdict = self.update_task(key, |task, _| {
             if !std::mem::take(&mut task.live) {
                 return None;

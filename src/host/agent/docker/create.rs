@@ -281,13 +281,13 @@ fn body(
         Some(given) => (given.driver.clone(), given.options.clone().into_iter().collect()),
         None => ("json-file".to_owned(), rotation.into_iter().map(owned).collect()),
     };
-    let memory = spec.resources.memory.map(amount);
+    let memory = spec.memory_limit().map(amount);
     let cpu_end = engine.cpu_limit_end();
     let mut host = HostConfig {
         memory,
         // The limit of memory and swap together: equal to the memory limit, so that there is no
-        // swap. Compose leaves it to the engine.
-        memory_swap: memory.filter(|_| !spec.is_compose()),
+        // swap. Compose and Mesos leave it to the engine.
+        memory_swap: memory.filter(|_| !spec.is_compose() && spec.legacy_environment.is_none()),
         // The kernel's minimum is 0.01 cores.
         nano_cpus: spec
             .resources

@@ -45,7 +45,7 @@ impl CgroupLimits {
     pub(super) fn of(spec: &TaskSpec) -> Self {
         let resources = &spec.resources;
         Self {
-            memory: resources.memory,
+            memory: spec.memory_limit(),
             memory_soft: resources.memory_reserved,
             memory_low: resources.reserved().memory,
             cpu_milli: resources.cpu_milli,

@@ -14,7 +14,7 @@ use crate::control::admission::{AdmittedJob, MissingSecret};
 use crate::control::{Caller, Problem, admission};
 use crate::limits::LAUNCH_TASKS_MAX;
 use crate::listener::audit_denial;
-use crate::model::framework::{LABEL_IGNORED, OfferId};
+use crate::model::framework::OfferId;
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::planner::offers::Capacity;
@@ -184,11 +184,6 @@ impl Scheduler {
         if let Some(refusal) = refusal_when_empty(state, &spec, node) {
             return Err(Invalid(format!("node {name} can't run the task: {refusal}")));
         }
-        if let Some(ignored) = spec.tasks.iter().find_map(|task| task.labels.get(LABEL_IGNORED))
-            && !own.has_logged_ignored.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!(job = %own.framework.job, ignored, "parameters for Docker have no effect");
-        }
         *left = rest;
         Ok(spec)
     }
@@ -199,6 +194,7 @@ impl Scheduler {
             LaunchRefusal::Unavailable(why) => (TaskState::Dropped, "REASON_INVALID_OFFERS", why),
         };
         let now = self.context.consensus.state_time();
+        self.invalid_tasks.fetch_add((state == TaskState::Error).into(), Ordering::Relaxed);
         let period = now.0 / LOG_INTERVAL.0;
         if state == TaskState::Error && own.logged_period.swap(period, Ordering::Relaxed) != period
         {

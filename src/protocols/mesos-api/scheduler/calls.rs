@@ -215,7 +215,7 @@ impl Scheduler {
                     roles: roles.into(),
                     is_leaving: false.into(),
                     logged_period: 0.into(),
-                    has_logged_ignored: false.into(),
+
                     launches: Default::default(),
                 };
                 all.add(&state, Arc::new(own));

@@ -12,6 +12,7 @@ mod subscriptions;
 mod updates;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -27,6 +28,7 @@ use crate::state::State;
 pub(super) struct Scheduler {
     context: Context,
     offer_timeout: Millis,
+    invalid_tasks: AtomicU64,
     subscriptions: Mutex<Subscriptions>,
     /// Requests a round of the event loop.
     wake: Arc<Notify>,
@@ -37,11 +39,22 @@ pub(super) struct Scheduler {
 impl Scheduler {
     pub(super) fn new(context: Context, offer_timeout: Millis) -> Arc<Self> {
         let (subscriptions, wake, subscribing) = Default::default();
-        Arc::new(Self { context, offer_timeout, subscriptions, wake, subscribing })
+        Arc::new(Self {
+            context,
+            invalid_tasks: 0.into(),
+            offer_timeout,
+            subscriptions,
+            wake,
+            subscribing,
+        })
     }
 
     pub(super) fn offers(&self) -> Vec<Offer> {
         self.lock().pool.offers().cloned().collect()
+    }
+
+    pub(super) fn invalid_tasks(&self) -> u64 {
+        self.invalid_tasks.load(Ordering::Relaxed)
     }
 
     fn lock(&self) -> MutexGuard<'_, Subscriptions> {

@@ -40,7 +40,6 @@ pub(super) struct Subscription {
     pub(super) is_leaving: AtomicBool,
     /// The last period in which an invalid task was logged.
     pub(super) logged_period: AtomicU64,
-    pub(super) has_logged_ignored: AtomicBool,
     /// Each `ACCEPT` holds it for reading. A task counts as unknown only after they have ended.
     pub(super) launches: tokio::sync::RwLock<()>,
 }
