@@ -86,6 +86,7 @@ pub const PAGES: &[Page] = pages![
     "marathon"
     "marathon-api"
     "mesos"
+    "mesos-site"
     "cron"
     "zookeeper"
     "zookeeper-migration"

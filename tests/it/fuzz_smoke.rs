@@ -189,7 +189,8 @@ fn calls_of_frameworks() {
 "network":"BRIDGE","parameters":[{"key":"env","value":"A=1"}]}}}]}}]}}"#;
     let protobuf = b"\n\x03\n\x01f\x10\x03\"\x1a\x12\x18\x08\x01\x12\x14\n\x12\x12\x03\n\x01t\"\x06\n\x04cpus:\x03\x1a\x01x";
     assert!(orch::mesos::protobuf::call_to_json(protobuf).unwrap().contains("cpus"));
-    feed(&[subscribe.into(), accept.into(), protobuf.into()], readers::mesos::feed);
+    let agent = r#"{"attributes":{"a":1},"resources":{"cpus":2,"ports":"[1-5, 31000-32000]"}}"#;
+    feed(&[subscribe.into(), accept.into(), protobuf.into(), agent.into()], readers::mesos::feed);
 }
 
 #[test]

@@ -404,3 +404,51 @@ fn what_marathon_keeps_in_zookeeper_is_read_from_an_ensemble_and_from_its_files(
     shown(&directory, &["--zk-path", "/nothing"]).code(3);
     shown(&format!("{directory}/.."), &[]).code(1);
 }
+
+#[test]
+fn a_survey_names_each_way_out_and_takes_nothing_unread_for_done() {
+    let cluster = Cluster::start(1);
+    let resources = json!({ "cpus": 4.0, "mem": 1024.0, "ports": "[1025-2180, 2182-32000]" });
+    let mut state = json!({
+        "pid": "master@a", "leader": "master@a",
+        "slaves": [{
+            "hostname": "h1", "attributes": { "rack_id": 7.0, "os": "a b" }, "resources": resources,
+            "reserved_resources": { "slave_public": resources },
+        }],
+        "frameworks": [
+            { "name": "marathon", "active": false }, { "name": "chronos-2.4", "active": false },
+            { "name": "Spark Pi", "pid": "scheduler@b" }, { "name": "etl" },
+            { "name": "toil", "tasks": [{ "executor_id": "e" }] },
+        ],
+    });
+    let apps = json!({ "apps": [
+        { "id": "/web", "cmd": "x", "instances": 0, "constraints": [["rack_id", "GROUP_BY"]], "tasks": [] },
+        { "id": "/cron", "cmd": "x", "labels": { "DCOS_PACKAGE_FRAMEWORK_NAME": "chronos" }, "tasks": [] },
+    ] });
+    let (master, apps) =
+        (source(&cluster, "state.json", &state), source(&cluster, "apps.json", &apps));
+    let survey = || cluster.orch(&["migrate", "survey", &master, "--marathon", &apps]);
+    survey().ok().says(&[
+        "--class=slave_public --attr=hostname=h1 '--attr=os=a b' --attr=rack_id=7 --cpu=4",
+        "--memory=1024Mi --port-range=32001-32767",
+        "unknown  chronos-2.4",
+        "unknown  2.",
+        "blocked  6.",
+        "unknown  8.",
+        "needs libmesos; run its standalone",
+        "needs an executor",
+        "todo     etl",
+        "todo     /web",
+        "blocked  /cron",
+    ]);
+    let migrate = ["migrate", "marathon", &apps, "--only", "/web", "-p", "shop"];
+    cluster
+        .orch(&[&migrate[..], &["--dry-run"]].concat())
+        .ok()
+        .says(&["give the agents the attribute", "32 MiB"]);
+    cluster.orch(&migrate).ok();
+    survey().ok().says(&["done     /web"]);
+    state["leader"] = json!("master@b");
+    source(&cluster, "state.json", &state);
+    survey().code(1).says(&["does not lead; use master@b"]);
+}

@@ -15,6 +15,8 @@ use super::ports::{self, AppNetwork, TaskPorts};
 use super::secrets::{AppSecrets, add_files};
 use super::{checks, marathon_lb, normalize, volumes};
 
+const LABEL_FRAMEWORK: &str = "DCOS_PACKAGE_FRAMEWORK_NAME";
+
 /// Converts an app; `name` is the name of its job.
 pub(super) fn draft(
     id: &str,
@@ -54,6 +56,11 @@ pub(super) fn draft(
     user(&mut fields, &container, &mut task, notes);
 
     draft.labels = labels(&mut fields, "labels", notes);
+    if let Some(Value::String(name)) = draft.labels.get(LABEL_FRAMEWORK) {
+        let why = "the app is a Mesos framework, which probably needs libmesos and Mesos' masters";
+        let remedy = "move its work first and delete the app; see: orch help mesos-site";
+        notes.essential(&format!("labels.{LABEL_FRAMEWORK}"), name.clone(), why, remedy);
+    }
     let env_values = MarathonEnvValues {
         id,
         version: fields.text("version", notes),

@@ -102,12 +102,14 @@ impl PlacementDraft {
             "hostname" | "@hostname" => NodeProperty::Attribute("hostname".to_owned()),
             field => NodeProperty::Attribute(field.trim_start_matches('@').to_owned()),
         };
-        if rule.field.starts_with('@') && !host {
+        if !host {
             notes.adapted(
                 &rule.path,
                 rule.describe(),
-                "Mesos reported each node's region and zone; orch agents have to set them",
-                &format!("give the agents the attribute {subject}"),
+                "orch's agents don't inherit the attributes, region and zone of Mesos' agents",
+                &format!(
+                    "give the agents the attribute {subject}; orch migrate survey shows their flags"
+                ),
             );
         }
         let value = rule.value.clone().filter(|value| !value.is_empty());

@@ -1,4 +1,4 @@
-//! Readers for the data of Marathon and ZooKeeper: from files, from their storage, or over the
+//! Readers for the data of Mesos, Marathon and ZooKeeper: from files, from their storage, or over the
 //! network.
 //!
 //! They return the data in the other system's own format; modules such as `marathon` translate it.
@@ -8,4 +8,5 @@ use orch_jute as jute;
 
 pub mod limits;
 pub mod marathon;
+pub mod site;
 pub mod zookeeper;

@@ -15,6 +15,9 @@ pub fn feed(data: &[u8]) {
         assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{json}");
         feed_json(json.as_bytes());
     }
+    if let Ok(agent) = serde_json::from_slice::<orch::migrate::site::MesosAgent>(data) {
+        assert!(agent.flags().iter().all(|flag| flag.starts_with("--")));
+    }
     feed_json(data);
 }
 

@@ -44,7 +44,7 @@ pub async fn from_rest(http: &Client, url: &Url) -> Result<MarathonState, Source
     Ok(storage)
 }
 
-async fn get(http: &Client, base: &Url, path: &str) -> Result<Value, SourceError> {
+pub(crate) async fn get(http: &Client, base: &Url, path: &str) -> Result<Value, SourceError> {
     // Keeps a path prefix before /v2, such as /service/marathon.
     let mut base = base.clone();
     if !base.path().ends_with('/') {

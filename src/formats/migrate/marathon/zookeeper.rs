@@ -27,21 +27,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// # Errors
 /// The ensemble is unreachable or unreadable, or has no Marathon state.
 pub async fn from_ensemble(address: &str) -> Result<MarathonState, SourceError> {
-    let rest = address.strip_prefix(SCHEME).unwrap_or(address);
-    let (identity, rest) = match rest.split_once('@') {
-        Some((identity, rest)) => (Some(identity), rest),
-        None => (None, rest),
-    };
-    let mut ensemble: Ensemble =
-        rest.parse().map_err(|error| SourceError::Unreachable(format!("{error}")))?;
-    // Errors name absolute paths of the ensemble.
-    let root = std::mem::take(&mut ensemble.chroot);
+    let (client, _, root) = connect(address).await?;
     let root = if root.is_empty() { ROOT } else { &root };
-    let options = Options { connect_timeout: CONNECT_TIMEOUT, ..Options::default() };
-    let (client, _events) = Client::connect(&ensemble, options).await.map_err(source_error)?;
-    if let Some(identity) = identity {
-        client.auth("digest", identity.as_bytes()).await.map_err(source_error)?;
-    }
     let read = async {
         // A server may lag behind its leader.
         client.sync("/").await.map_err(source_error)?;
@@ -51,6 +38,25 @@ pub async fn from_ensemble(address: &str) -> Result<MarathonState, SourceError> 
     // The session also expires by itself.
     let _ = client.close().await;
     read
+}
+
+/// A session at the root of an ensemble, its servers, and the path in the address.
+pub(crate) async fn connect(address: &str) -> Result<(Client, Vec<String>, String), SourceError> {
+    let rest = address.strip_prefix(SCHEME).unwrap_or(address);
+    let (identity, rest) = match rest.split_once('@') {
+        Some((identity, rest)) => (Some(identity), rest),
+        None => (None, rest),
+    };
+    let mut ensemble: Ensemble =
+        rest.parse().map_err(|error| SourceError::Unreachable(format!("{error}")))?;
+    // Errors name absolute paths of the ensemble.
+    let root = std::mem::take(&mut ensemble.chroot);
+    let options = Options { connect_timeout: CONNECT_TIMEOUT, ..Options::default() };
+    let (client, _events) = Client::connect(&ensemble, options).await.map_err(source_error)?;
+    if let Some(identity) = identity {
+        client.auth("digest", identity.as_bytes()).await.map_err(source_error)?;
+    }
+    Ok((client, ensemble.servers, root))
 }
 
 fn source_error(error: ClientError) -> SourceError {

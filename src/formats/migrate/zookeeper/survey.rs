@@ -138,7 +138,7 @@ async fn of_server(address: &str, max_request: usize, with_watchers: bool) -> En
 }
 
 /// The output of a four-letter command, if the server allows it.
-async fn query_if_allowed(net: &SharedNet, address: &str, word: &str) -> Option<String> {
+pub(crate) async fn query_if_allowed(net: &SharedNet, address: &str, word: &str) -> Option<String> {
     let text = four_letter(net, address, word, STATUS_TIMEOUT).await.ok()?;
     let is_refused =
         text.contains("not in the whitelist") || text.contains("not currently serving");

@@ -3,6 +3,7 @@
 mod cron;
 mod marathon;
 mod report;
+mod survey;
 
 use clap::{Args, Subcommand};
 
@@ -13,6 +14,7 @@ use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 /// Verbs of `orch migrate`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
+  orch migrate survey http://master:5050                  what a Mesos site has, and what is left to do
   orch migrate marathon http://marathon:8080 --dry-run    print the job files; change nothing
   orch migrate marathon backup.tar --adopt                keep the containers that run already
   orch migrate cron /etc/crontab --dry-run                the same for a crontab, or for Chronos' jobs")]
@@ -27,6 +29,8 @@ enum MigrateSource {
     Cron(cron::CronArgs),
     /// Create jobs from Marathon's apps and pods
     Marathon(marathon::MarathonArgs),
+    /// Show what a Mesos site has, and the steps that are left to move it
+    Survey(survey::SurveyArgs),
 }
 
 pub(crate) async fn run(
@@ -37,5 +41,6 @@ pub(crate) async fn run(
     match args.from {
         MigrateSource::Cron(args) => cron::run(args, context).await,
         MigrateSource::Marathon(args) => marathon::run(args, context, trees).await,
+        MigrateSource::Survey(args) => survey::run(args, context, trees).await,
     }
 }

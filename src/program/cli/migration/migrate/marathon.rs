@@ -126,7 +126,8 @@ pub(super) async fn run(
     context: &Context,
     trees: &'static dyn TreeBuilder,
 ) -> Outcome {
-    let storage = read(&args, context, trees).await?;
+    let storage =
+        read(&args.source, args.log_dir.as_deref(), &args.zk_path, context, trees).await?;
     let options = args.options();
     check_renames(&storage, &options)?;
     let mut translation = translate(&storage.definitions, &options);
@@ -183,12 +184,13 @@ pub(super) async fn run(
     submit(&mut report, &storage.definitions, context).await
 }
 
-async fn read(
-    args: &MarathonArgs,
+pub(super) async fn read(
+    source: &str,
+    log_dir: Option<&Path>,
+    zk_path: &str,
     context: &Context,
     trees: &'static dyn TreeBuilder,
 ) -> Result<MarathonState, Failure> {
-    let source = args.source.as_str();
     let storage = if source.starts_with("http://") || source.starts_with("https://") {
         let url: Url = source
             .parse()
@@ -203,7 +205,7 @@ async fn read(
              (DELETE /v2/leader?backup=file:///…)",
         ));
     } else if Path::new(source).is_dir() {
-        from_directory(Path::new(source), args.log_dir.as_deref(), &args.zk_path, trees).await
+        from_directory(Path::new(source), log_dir, zk_path, trees).await
     } else {
         from_file(Path::new(source)).await
     };
@@ -228,6 +230,14 @@ fn check_renames(storage: &MarathonState, options: &Options) -> Result<(), Failu
 }
 
 // --- adopting ---
+
+/// What would keep `--adopt` from taking a job as it runs, apart from the nodes.
+pub(super) fn adoption_findings(job: &Job, storage: &MarathonState) -> Vec<Finding> {
+    let tasks: Vec<_> = storage.instances.iter().filter(|task| task.id == job.id).collect();
+    let mut findings = Vec::from_iter(keeps_data_in_mesos(job, &tasks));
+    adoptable_tasks(job, tasks, storage, &mut findings);
+    findings
+}
 
 /// The finding for a running job with data in the Mesos sandbox. An adopted container would keep
 /// writing there, and its replacement would start without the data.

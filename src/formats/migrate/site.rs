@@ -1,0 +1,186 @@
+//! Reads what a Mesos site has: the master's hosts and frameworks, Chronos' jobs, and the users of
+//! the ensemble. Writes nothing.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+
+use reqwest::{Client, Url};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::limits::MARATHON_SOURCE_BYTES_MAX;
+use crate::marathon::{NodeSource, SourceError, connect, get};
+use crate::net::{OsNet, SharedNet};
+use crate::zookeeper::survey::{connections_in, query_if_allowed};
+
+/// The candidates for orch's host ports, outside those that Linux gives to outgoing connections.
+const PORT_RANGES: [(u16, u16); 3] = [(20_000, 30_999), (32_001, 32_767), (61_000, 65_535)];
+
+/// The response of `/state`.
+#[derive(Debug, Deserialize)]
+pub struct MasterState {
+    pub slaves: Vec<MesosAgent>,
+    pub frameworks: Vec<MesosFramework>,
+    #[serde(default)]
+    pub flags: Value,
+    /// Agents that are missing from `slaves`, and may still run tasks.
+    #[serde(default)]
+    pub unreachable_slaves: f64,
+    /// Agents that a new leader still waits for; it does not know their frameworks either.
+    #[serde(default)]
+    pub recovered_slaves: Vec<Value>,
+    pid: Option<String>,
+    leader: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct MesosAgent {
+    pub hostname: String,
+    attributes: BTreeMap<String, Value>,
+    domain: Value,
+    resources: Value,
+    reserved_resources: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct MesosFramework {
+    pub name: String,
+    /// None if the master does not say.
+    pub active: Option<bool>,
+    pub webui_url: String,
+    /// Only one that uses libmesos has it.
+    pub pid: Option<String>,
+    pub tasks: Vec<FrameworkTask>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct FrameworkTask {
+    /// Empty without a custom executor.
+    pub executor_id: String,
+}
+
+impl MesosAgent {
+    /// Its attributes, with its name, region and zone, as constraints name them.
+    pub fn attributes(&self) -> BTreeMap<String, String> {
+        let text = |value: &Value| {
+            value.as_str().map(str::to_owned).or(value.as_f64().map(|n| n.to_string()))
+        };
+        let domain = ["region", "zone"].map(|key| (key, &self.domain["fault_domain"][key]["name"]));
+        let all =
+            domain.into_iter().chain(self.attributes.iter().map(|(key, one)| (key.as_str(), one)));
+        let all = all.filter_map(|(key, value)| Some((key.to_owned(), text(value)?)));
+        all.chain([("hostname".to_owned(), self.hostname.clone())]).collect()
+    }
+
+    /// The role for which all of it is reserved.
+    pub fn class(&self) -> Option<&str> {
+        let mut roles = self.reserved_resources.iter();
+        roles.find(|(_, one)| one["cpus"] == self.resources["cpus"]).map(|(role, _)| role.as_str())
+    }
+
+    /// The flags of an orch agent on the same host.
+    pub fn flags(&self) -> Vec<String> {
+        let mut flags = vec![format!("--address={}", self.hostname)];
+        flags.extend(self.class().map(|role| format!("--class={role}")));
+        flags.extend(self.attributes().iter().map(|(key, value)| format!("--attr={key}={value}")));
+        let amount = |key| self.resources[key].as_f64().filter(|amount| *amount > 0.0);
+        flags.extend(amount("cpus").map(|cores| format!("--cpu={cores}")));
+        for (key, flag, unit) in
+            [("mem", "memory", "Mi"), ("disk", "disk", "Mi"), ("gpus", "gpus", "")]
+        {
+            flags.extend(amount(key).map(|amount| format!("--{flag}={amount:.0}{unit}")));
+        }
+        let ranges =
+            self.resources["ports"].as_str().unwrap_or_default().split([',', ' ', '[', ']']);
+        let ranges = ranges.filter_map(|range| range.split_once('-'));
+        let taken: Vec<(u16, u16)> =
+            ranges.filter_map(|(a, b)| a.parse().ok().zip(b.parse().ok())).collect();
+        let free =
+            PORT_RANGES.iter().find(|own| taken.iter().all(|one| one.1 < own.0 || one.0 > own.1));
+        flags.extend(free.map(|(first, last)| format!("--port-range={first}-{last}")));
+        flags
+    }
+}
+
+/// Reads a file, or from a URL the first of two paths that exists.
+async fn read_json(http: &Client, source: &str, paths: [&str; 2]) -> Result<Value, String> {
+    if !source.contains("://") {
+        let mut text = String::new();
+        let file = std::fs::File::open(source);
+        let read =
+            file.and_then(|file| file.take(MARATHON_SOURCE_BYTES_MAX).read_to_string(&mut text));
+        read.map_err(|error| format!("can't read {source}: {error}; a URL begins with http://"))?;
+        let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+        return json.map_err(|error| format!("{source}: {error}"));
+    }
+    let url: Url = source.parse().map_err(|error| format!("invalid URL: {error}"))?;
+    match get(http, &url, paths[0]).await {
+        Err(SourceError::NotMarathon(_)) => get(http, &url, paths[1]).await,
+        first => first,
+    }
+    .map_err(|error| error.to_string())
+}
+
+/// Reads the leading master's state from its URL or a file.
+///
+/// # Errors
+/// It can't be read, or is that of another master, which would look like an empty site.
+pub async fn read_master(http: &Client, source: &str) -> Result<MasterState, String> {
+    let json = read_json(http, source, ["master/state", "master/state.json"]).await?;
+    let state: MasterState = serde_json::from_value(json)
+        .map_err(|error| format!("not the /state of a Mesos master: {error}"))?;
+    match &state.leader {
+        leader if *leader == state.pid => Ok(state),
+        Some(leader) => Err(format!("this master does not lead; use {leader}")),
+        None => Err("the masters have no leader; try again".to_owned()),
+    }
+}
+
+/// Reads Chronos' jobs as JSON from its URL or a file.
+///
+/// # Errors
+/// They can't be read.
+pub async fn read_chronos(http: &Client, source: &str) -> Result<String, String> {
+    let json = read_json(http, source, ["v1/scheduler/jobs", "scheduler/jobs"]).await?;
+    json.is_array()
+        .then(|| json.to_string())
+        .ok_or_else(|| "not a list of Chronos' jobs".to_owned())
+}
+
+/// Who uses an ensemble.
+#[derive(Debug, Serialize)]
+pub struct EnsembleUsers {
+    /// The znodes at the root, except those of ZooKeeper, Mesos, Marathon and Chronos.
+    pub other_znodes: Vec<String>,
+    /// The number of sessions of each address; none unless every server answers `cons`.
+    pub clients: Option<BTreeMap<String, u64>>,
+}
+
+/// Reads the ensemble of a master's `--zk`.
+///
+/// # Errors
+/// It is unreachable, or its root is unreadable.
+pub async fn read_ensemble(address: &str) -> Result<EnsembleUsers, SourceError> {
+    let (client, servers, path) = connect(address).await?;
+    let names = NodeSource::children(&client, "/").await;
+    // The session also expires by itself.
+    let _ = client.close().await;
+    let own = ["/zookeeper", "/mesos", "/marathon", "/chronos", &path];
+    let mut other_znodes: Vec<_> =
+        names?.into_iter().flatten().map(|name| format!("/{name}")).collect();
+    other_znodes.retain(|path| !own.contains(&path.as_str()));
+    other_znodes.sort();
+    let (net, mut clients): (SharedNet, _) = (OsNet::shared(), BTreeMap::new());
+    for server in &servers {
+        let Some(text) = query_if_allowed(&net, server, "cons").await else {
+            return Ok(EnsembleUsers { other_znodes, clients: None });
+        };
+        connections_in(&text)
+            .into_iter()
+            .for_each(|one| *clients.entry(one.from).or_default() += 1);
+    }
+    Ok(EnsembleUsers { other_znodes, clients: Some(clients) })
+}
