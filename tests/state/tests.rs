@@ -27,6 +27,7 @@ mod releases;
 mod scale;
 mod secrets;
 mod previews;
+mod shares;
 mod sources;
 mod time;
 mod topics;

@@ -14,6 +14,11 @@ pub struct SharedLimit {
 }
 
 impl SharedLimit {
+    /// The limit that is nearly full at `common`: a quarter more is kept for the shares.
+    pub fn above(common: usize, used: usize, projects: usize) -> Self {
+        Self { max: (common + common / 4) as u64, used: used as u64, projects: projects as u64 }
+    }
+
     /// The use from which projects are held to their share.
     pub fn nearly_full(self) -> u64 {
         self.max - self.max / 5

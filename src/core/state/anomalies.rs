@@ -1,5 +1,7 @@
 //! The ongoing and recent anomalies of services. They are removed with their job.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -11,6 +13,7 @@ use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, 
 use crate::limits::{ANOMALIES_KEPT_PER_JOB, ANOMALY_CHANGES_MAX, ANOMALY_JOBS_MAX};
 use crate::model::anomaly::{Anomaly, Signal};
 use crate::model::name::JobId;
+use crate::model::share::SharedLimit;
 
 /// Anomalies that have started or ended. Those that the table does not accept are skipped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,9 +38,8 @@ impl Change for AnomalyChange {
             return Err(Rejected::new(RejectedCode::TooLarge, message));
         }
         for anomaly in &self.0 {
-            if context.state.job(&anomaly.job).is_some() && context.state.anomalies.accepts(anomaly)
-            {
-                context.state.anomalies.record(anomaly.clone());
+            if context.state.job(&anomaly.job).is_some() && context.state.accepts_anomaly(anomaly) {
+                context.state.anomalies.record(anomaly.clone(), context.state.sharing_projects());
                 context.emit(Event::AnomalyChanged { anomaly: anomaly.clone() });
             }
         }
@@ -79,8 +81,7 @@ impl AnomalyTable {
         self.jobs.get(job).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Whether this ends an ongoing anomaly, or starts a new one within the limits.
-    pub fn accepts(&self, anomaly: &Anomaly) -> bool {
+    fn accepts(&self, anomaly: &Anomaly, projects: Option<usize>) -> bool {
         let rows = self.of(&anomaly.job);
         let known = previous(rows, anomaly).map(|index| &rows[index]);
         if !anomaly.is_ongoing() {
@@ -88,7 +89,8 @@ impl AnomalyTable {
                 .is_some_and(|row| row.is_ongoing() && row.started_at == anomaly.started_at);
         }
         if rows.is_empty() {
-            return self.jobs.len() < ANOMALY_JOBS_MAX || self.quiet_jobs().next().is_some();
+            return self.jobs.len() < ANOMALY_JOBS_MAX
+                || self.victim(&anomaly.job, projects).is_some();
         }
         // Replicas leave a row for each signal of the whole service.
         let replicas = rows.iter().filter(|row| row.is_ongoing() && row.replica.is_some()).count();
@@ -96,19 +98,38 @@ impl AnomalyTable {
             && known.is_none_or(|row| row.ended_at.is_some_and(|end| end < anomaly.started_at))
     }
 
-    /// The last anomaly of each job without an ongoing one.
-    fn quiet_jobs(&self) -> impl Iterator<Item = &Arc<Anomaly>> {
-        let quiet = self.jobs.values().filter(|rows| !rows.iter().any(|row| row.is_ongoing()));
-        quiet.filter_map(|rows| rows.last())
+    /// The job that a full table removes for a new one: the one that has been quiet the longest. If
+    /// `projects` have shares, it is of the largest, and a share displaces an ongoing anomaly too.
+    fn victim(&self, new: &JobId, projects: Option<usize>) -> Option<JobId> {
+        let all = self.jobs.iter().filter_map(|(job, rows)| {
+            Some((job, rows.iter().any(|row| row.is_ongoing()), rows.last()?.ended_at))
+        });
+        let Some(projects) = projects else {
+            let quiet = all.filter(|(_, is_ongoing, _)| !is_ongoing);
+            return quiet.min_by_key(|(.., end)| *end).map(|(job, ..)| job.clone());
+        };
+        let mut counts = BTreeMap::<_, u64>::new();
+        self.jobs.keys().for_each(|job| *counts.entry(&job.project).or_default() += 1);
+        let count = |job: &JobId| counts.get(&job.project).copied().unwrap_or(0);
+        let share = SharedLimit::above(ANOMALY_JOBS_MAX, self.jobs.len(), projects).share();
+        let has_share = count(new) < share;
+        let allowed = all.filter(|(job, is_ongoing, _)| match is_ongoing {
+            true => has_share && count(job) > share,
+            false => has_share || count(job) > share || job.project == new.project,
+        });
+        let first = allowed.min_by_key(|(job, is_ongoing, end)| {
+            let count = count(job);
+            (count <= share, *is_ongoing, Reverse(count), *end)
+        });
+        first.map(|(job, ..)| job.clone())
     }
 
-    fn record(&mut self, anomaly: Arc<Anomaly>) {
+    fn record(&mut self, anomaly: Arc<Anomaly>, projects: Option<usize>) {
         let mut rows = self.jobs.remove(&anomaly.job).unwrap_or_default();
-        if self.jobs.len() >= ANOMALY_JOBS_MAX {
-            let oldest = self.quiet_jobs().min_by_key(|row| row.ended_at).cloned();
-            if let Some(oldest) = oldest {
-                self.remove_job(&oldest.job);
-            }
+        if self.jobs.len() >= ANOMALY_JOBS_MAX
+            && let Some(victim) = self.victim(&anomaly.job, projects)
+        {
+            self.remove_job(&victim);
         }
         let job = anomaly.job.clone();
         match previous(&rows, &anomaly).filter(|_| !anomaly.is_ongoing()) {
@@ -144,5 +165,10 @@ impl State {
     /// The anomalies of services.
     pub fn anomalies(&self) -> &AnomalyTable {
         &self.anomalies
+    }
+
+    /// Whether this ends an ongoing anomaly, or starts a new one within the limits.
+    pub fn accepts_anomaly(&self, anomaly: &Anomaly) -> bool {
+        self.anomalies.accepts(anomaly, self.sharing_projects())
     }
 }

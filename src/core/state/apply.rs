@@ -14,9 +14,7 @@ use super::runs::CellCount;
 use super::table::Change;
 use super::variables::VariableChange;
 use super::{Command, Event, EventRecord, Rejected, RejectedCode, Reply, Request, State, cost};
-use crate::limits::{
-    CHECK_WORK_MS, ENTRY_WORK_MAX, EVENTS_KEPT, FORMAT_2_WORK_MS, REQUEST_WORK_MAX,
-};
+use crate::limits::{CHECK_WORK_MS, ENTRY_WORK_MAX, FORMAT_2_WORK_MS, REQUEST_WORK_MAX};
 use crate::match_command;
 use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
@@ -400,10 +398,7 @@ impl ApplyContext<'_> {
         self.state.next_event += 1;
         let record =
             Arc::new(EventRecord { index: self.state.next_event, at: self.stamp.at, event });
-        if self.state.events.len() >= EVENTS_KEPT {
-            self.state.events.pop_front();
-        }
-        self.state.events.push_back(record.clone());
+        self.work.add(self.state.push_event(record.clone()));
         self.events.push(record);
     }
 }

@@ -52,6 +52,9 @@ pub struct Request {
     /// receives the request, since other releases may encode the same command differently.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub fingerprint: u64,
+    /// Whose key it is; ignored below format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_owner: Option<Arc<super::KeyOwner>>,
     /// The span of the API request, if its server sends traces; ignored below format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<SpanContext>,
@@ -67,7 +70,14 @@ fn is_zero(number: &u64) -> bool {
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { idempotency_key: None, fingerprint: 0, trace: None, by: None, command }
+        Self {
+            idempotency_key: None,
+            fingerprint: 0,
+            key_owner: None,
+            trace: None,
+            by: None,
+            command,
+        }
     }
 }
 
@@ -95,7 +105,7 @@ impl Request {
             _ => codec::to_bytes(&command)?,
         };
         let fingerprint = xxh3_64(&bytes);
-        Ok(Self { idempotency_key: Some(key), fingerprint, trace: None, by: None, command })
+        Ok(Self { idempotency_key: Some(key), fingerprint, ..command.into() })
     }
 }
 

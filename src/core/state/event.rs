@@ -1,7 +1,7 @@
 //! Events: what commands changed, in the order applied. Everything outside the state follows them.
 //!
 //! The last 20,000 are part of the state, with an index of their own without gaps. So a stream can
-//! be resumed on any server, even after a restart or a snapshot.
+//! be resumed on any server, even after a restart or a snapshot. `history` keeps some older ones.
 
 use std::sync::Arc;
 
@@ -179,6 +179,31 @@ pub enum Event {
 }
 
 impl Event {
+    /// Its project; none: it concerns the cluster.
+    pub fn project(&self) -> Option<&ProjectName> {
+        match self {
+            Self::VariableChanged { project, .. } | Self::ProjectChanged { project, .. } => {
+                Some(project)
+            }
+            Self::LayerChanged { layer, .. } => layer.project(),
+            _ => self.job().map(|job| &job.project).or_else(|| self.row_change()?.project),
+        }
+    }
+
+    /// The job that it concerns.
+    pub fn job(&self) -> Option<&JobId> {
+        match self {
+            Self::JobChanged { job, .. }
+            | Self::JobScaled { job, .. }
+            | Self::AllocChanged { job, .. }
+            | Self::DeploymentChanged { job, .. }
+            | Self::RunChanged { job, .. }
+            | Self::LayerChanged { layer: Layer::Job(job), .. } => Some(job),
+            Self::AnomalyChanged { anomaly } => Some(&anomaly.job),
+            _ => None,
+        }
+    }
+
     /// Its reason, if its kind has one.
     pub(super) fn reason_mut(&mut self) -> Option<&mut Reason> {
         match self {

@@ -12,7 +12,7 @@ use super::id_map::IdMap;
 use super::parts::RequestParts;
 use super::placement_rules::AvoidedBy;
 use super::projects::ProjectTable;
-use super::replies::StoredReply;
+use super::replies::ReplyTable;
 use super::restore::StagedSnapshot;
 use super::runs::RunTable;
 use super::together::JobGroups;
@@ -43,8 +43,7 @@ macro_rules! define_state {
             pub(crate) allocs: IdMap<Arc<Allocation>>,
             pub(crate) deployments: OrdMap<DeploymentId, Arc<Deployment>>,
             pub(crate) variables: VariableTable,
-            pub(crate) replies: OrdMap<String, Arc<StoredReply>>,
-            pub(crate) replies_order: Vector<String>,
+            pub(crate) replies: ReplyTable,
             pub(crate) events: Vector<Arc<EventRecord>>,
             pub(crate) staging: StagedSnapshot,
             /// By the ID of their request.

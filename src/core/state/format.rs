@@ -49,6 +49,8 @@ pub const THIRD: u32 = 3;
 /// Updates of frameworks, and their tasks that wait for a lost node.
 /// Restores that keep topics, the progress of schedules, and spending.
 /// Releases of sources with their runs and deployed values, syncs that wait, and revoked makers.
+/// Shares of the cluster's limits, owners of idempotency keys, records of deleted projects, and
+/// snapshots with each alert once.
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
 /// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
 /// faults of nodes; canaries that grow with their share, and checks that fail while paused;
@@ -233,6 +235,7 @@ impl ApplyContext<'_> {
         self.keep_all_auth_jobs(before);
         if before < FOURTH && format >= FOURTH {
             self.begin_volumes();
+            self.state.record_past_project_ends();
         }
         if reaches_third {
             self.state.third_since = Some(self.stamp.at);

@@ -21,6 +21,7 @@ mod bulk;
 pub mod certificates;
 pub mod checks;
 mod chunk_set;
+pub mod cluster_limits;
 pub mod codec;
 pub mod command;
 mod cost;
@@ -28,10 +29,12 @@ pub mod dependencies;
 mod deployments;
 mod endpoints;
 pub mod event;
+mod eviction;
 mod expose;
 mod fields;
 pub mod format;
 pub mod frameworks;
+pub mod history;
 mod id_map;
 pub mod images;
 pub mod incidents;
@@ -83,7 +86,7 @@ pub use self::jobs::{Job, JobOutcome, JobVersion};
 pub use self::placement_rules::AvoidedNodes;
 pub use self::query::NodeUse;
 pub use self::rejected::{Rejected, RejectedCode};
-pub use self::replies::Reply;
+pub use self::replies::{KeyOwner, Reply};
 pub use self::restore::RestoreOptions;
 pub use self::time::TimeSet;
 
@@ -112,6 +115,7 @@ macro_rules! with_tables {
             mesos_masters: crate::mesos_masters::MesosMasterTable => MesosMaster,
             volumes: crate::volumes::VolumeTable => Volume,
             proxies: crate::proxies::ProxyTable => Proxy,
+            history: crate::history::HistoryTable => History,
         }
     };
 }

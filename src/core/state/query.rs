@@ -128,7 +128,7 @@ impl State {
     pub fn events_after(&self, index: u64) -> Result<Vec<Arc<EventRecord>>, EventsGone> {
         // After a restore there may be a gap in the numbers, so the position is searched, not
         // computed.
-        let oldest = self.events.front().map_or(self.next_event, |first| first.index - 1);
+        let oldest = self.last_expired_event(None);
         if index < oldest {
             return Err(EventsGone { oldest });
         }
@@ -139,11 +139,6 @@ impl State {
         // By index, since iterating from the front would visit all events at every change.
         let places = behind..self.events.len();
         Ok(places.filter_map(|place| self.events.get(place)).cloned().collect())
-    }
-
-    /// The time of the oldest event, if older ones have expired.
-    pub fn events_kept_since(&self) -> Option<crate::model::time::Timestamp> {
-        self.events.front().filter(|first| first.index > 1).map(|first| first.at)
     }
 
     /// A job.
@@ -176,8 +171,7 @@ impl State {
 
     /// Whether a reply to an idempotent request from before `before` is still kept.
     pub fn has_replies_before(&self, before: Timestamp) -> bool {
-        let oldest = self.replies_order.front().and_then(|key| self.replies.get(key));
-        oldest.is_some_and(|reply| reply.at < before)
+        self.replies.rows().next().is_some_and(|(_, reply)| reply.at < before)
     }
 
     /// A node.

@@ -1,16 +1,20 @@
 //! Replies to commands. Those to requests with an `Idempotency-Key` are stored, so that a retry changes
-//! nothing.
+//! nothing. From format 4, a key belongs to its caller.
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::eviction::EvictionIndex;
+use super::format::FOURTH;
 use super::frameworks::LaunchRefusal;
+use super::time::{change_each, shift_all};
 use super::topics::TopicOutcome;
 use super::znodes::ZkReply;
 use super::{Rejected, RejectedCode, Request, Stamp, State};
 use crate::limits::IDEMPOTENCY_KEPT;
-use crate::model::name::{AllocId, JobId};
+use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicError;
 
@@ -78,13 +82,99 @@ pub(super) struct StoredReply {
     pub(super) fingerprint: u64,
     pub(super) reply: Result<Reply, Rejected>,
     pub(super) at: Timestamp,
+    /// None: it was stored before format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<Arc<KeyOwner>>,
+}
+
+/// The sender of a request with an idempotency key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyOwner {
+    /// The same key of another caller is another key.
+    pub caller: String,
+    /// The project for which the reply counts; none: it counts for the caller.
+    pub project: Option<ProjectName>,
+}
+
+impl StoredReply {
+    fn caller(&self) -> Option<String> {
+        self.owner.as_ref().map(|owner| owner.caller.clone())
+    }
+
+    fn project(&self) -> Option<&ProjectName> {
+        self.owner.as_ref()?.project.as_ref()
+    }
+
+    /// Its project, or else its caller.
+    fn counts_for(&self) -> (Option<ProjectName>, Option<String>) {
+        (self.project().cloned(), self.caller().filter(|_| self.project().is_none()))
+    }
+}
+
+/// The stored replies. Their positions only give the order, and are not part of a snapshot.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ReplyTable {
+    /// Each with its key.
+    all: OrdMap<u64, Arc<(String, StoredReply)>>,
+    /// By caller and key.
+    positions: OrdMap<(Option<String>, String), u64>,
+    owners: EvictionIndex<(Option<ProjectName>, Option<String>), u64>,
+}
+
+impl ReplyTable {
+    /// Oldest first.
+    pub(super) fn rows(&self) -> impl Iterator<Item = &(String, StoredReply)> {
+        self.all.values().map(|row| &**row)
+    }
+
+    fn get(&self, caller: Option<String>, key: &str) -> Option<&StoredReply> {
+        Some(&self.all.get(self.positions.get(&(caller, key.to_owned()))?)?.1)
+    }
+
+    pub(super) fn put(&mut self, key: String, reply: StoredReply) {
+        let id = (reply.caller(), key.clone());
+        if let Some(&known) = self.positions.get(&id) {
+            self.remove(known);
+        }
+        let position = self.all.get_max().map_or(0, |(last, _)| last + 1);
+        self.positions.insert(id, position);
+        self.owners.insert(reply.counts_for(), position);
+        self.all.insert(position, Arc::new((key, reply)));
+        if self.all.len() > IDEMPOTENCY_KEPT
+            && let Some(&victim) = self.owners.victim()
+        {
+            self.remove(victim);
+        }
+    }
+
+    fn remove(&mut self, position: u64) {
+        if let Some((key, reply)) = self.all.remove(&position).as_deref() {
+            self.positions.remove(&(reply.caller(), key.clone()));
+            self.owners.remove(reply.counts_for(), &position);
+        }
+    }
+
+    pub(super) fn shift_times(&mut self, by: i64) {
+        change_each(&mut self.all, |row| shift_all([&mut Arc::make_mut(row).1.at], by));
+    }
 }
 
 impl State {
+    fn key_owner(&self, request: &Request) -> Option<Arc<KeyOwner>> {
+        request.key_owner.clone().filter(|_| self.format() >= FOURTH)
+    }
+
     pub(super) fn stored_reply(&self, request: &Request) -> Option<Result<Reply, Rejected>> {
         let key = request.idempotency_key.as_ref()?;
-        let known = self.replies.get(key)?;
-        if known.fingerprint == request.fingerprint {
+        let is_same = |known: &&StoredReply| known.fingerprint == request.fingerprint;
+        let own = self.replies.get(self.key_owner(request).map(|owner| owner.caller.clone()), key);
+        // The first attempt may have been made before format 4.
+        let known = own.or_else(|| self.replies.get(None, key).filter(is_same))?;
+        let earlier = known.project().and_then(|project| self.earlier_project_end(project));
+        if earlier.is_some_and(|end| known.at < end.at) {
+            return None;
+        }
+        if is_same(&known) {
             return Some(known.reply.clone().map_err(Rejected::into_reply));
         }
         let message =
@@ -102,25 +192,17 @@ impl State {
         if reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Unchecked) {
             return;
         }
-        let reply = reply.clone().map_err(Rejected::into_stored);
-        let remembered = StoredReply { fingerprint: request.fingerprint, reply, at: stamp.at };
-        self.replies.insert(key.clone(), Arc::new(remembered));
-        self.replies_order.push_back(key.clone());
-        while self.replies_order.len() > IDEMPOTENCY_KEPT {
-            if let Some(oldest) = self.replies_order.pop_front() {
-                self.replies.remove(&oldest);
-            }
-        }
+        let (reply, owner) =
+            (reply.clone().map_err(Rejected::into_stored), self.key_owner(request));
+        let stored = StoredReply { fingerprint: request.fingerprint, reply, at: stamp.at, owner };
+        self.replies.put(key.clone(), stored);
     }
 
     pub(super) fn expire_replies_before(&mut self, before: Timestamp) {
-        while let Some(oldest) = self.replies_order.front() {
-            if self.replies.get(oldest).is_some_and(|known| known.at >= before) {
-                break;
-            }
-            if let Some(oldest) = self.replies_order.pop_front() {
-                self.replies.remove(&oldest);
-            }
+        while let Some(&(oldest, _)) =
+            self.replies.all.get_min().filter(|(_, row)| row.1.at < before)
+        {
+            self.replies.remove(oldest);
         }
     }
 }

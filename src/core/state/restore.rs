@@ -203,7 +203,6 @@ impl ApplyContext<'_> {
         restored.next_deployment = restored.next_deployment.max(now.next_deployment);
         restored.events = now.events.clone();
         restored.replies = now.replies.clone();
-        restored.replies_order = now.replies_order.clone();
         restored.retired_servers = now.retired_servers.clone();
         restored.projects.users = restored.projects.users.max(now.projects.users);
         restored.ensure_projects();

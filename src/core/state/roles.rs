@@ -11,6 +11,7 @@ use super::event::AccessEvent;
 use super::format::{FOURTH, SECOND, THIRD};
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
+use crate::cluster_limits::ClusterLimit;
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
 use crate::model::access::{ApiToken, Permission, Role};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
@@ -471,7 +472,10 @@ impl ApplyContext<'_> {
             }
             None => {}
         }
-        check_count(roles.bindings.values().map(OrdSet::len).sum(), BINDINGS_MAX, "bindings")?;
+        check_count(roles.bindings.values().map(OrdSet::len).sum(), BINDINGS_MAX, "bindings")
+            .or_else(|full| {
+                self.check_share(ClusterLimit::Bindings, binding.project.as_ref(), full)
+            })?;
         binding
             .project
             .iter()

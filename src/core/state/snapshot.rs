@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::Remainder;
 use super::codec::{self, CodecError};
-use super::format::FORMAT;
+use super::format::{FORMAT, FOURTH};
+use super::notifications::SharedAlerts;
 use super::projects::ProjectRow;
 use super::replies::StoredReply;
 use super::restore::StagedSnapshot;
@@ -99,6 +100,8 @@ enum RowRef<'s> {
     Reservation(&'s QueuedWrite),
     TimeSet(TimeSet),
     Purge(&'s JobId, AllocId),
+    /// A row whose alert has the labels and annotations of the last one of its ID, which are left out.
+    SameAlert(&'s TableRow),
     #[serde(untagged)]
     Table(&'s TableRow),
 }
@@ -145,12 +148,15 @@ enum Row {
     Reservation(QueuedWrite),
     TimeSet(TimeSet),
     Purge(JobId, AllocId),
+    SameAlert(TableRow),
 }
 
 /// Data of earlier rows that later rows leave out, from format 3 on.
 #[derive(Default)]
 struct SharedRowData {
     workflows: SharedWorkflows,
+    /// From format 4 on.
+    alerts: SharedAlerts,
     /// The specification of the last allocation of each step of a workflow.
     steps: BTreeMap<(JobId, u16), Arc<JobSpec>>,
 }
@@ -237,10 +243,8 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
             _ => RowRef::Layered(key, variable),
         })?;
     }
-    for key in &state.replies_order {
-        if let Some(reply) = state.replies.get(key) {
-            put(RowRef::Reply(key, reply))?;
-        }
+    for (key, reply) in state.replies.rows() {
+        put(RowRef::Reply(key, reply))?;
     }
     for event in &state.events {
         put(RowRef::Event(event))?;
@@ -271,8 +275,9 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for row in state.projects.rows().chain(state.only_project.clone().map(ProjectRow::Only)) {
         put(RowRef::Project(row))?;
     }
-    for row in table_rows {
-        put(RowRef::Table(&row))?;
+    for mut row in table_rows {
+        let is_same = state.format() >= FOURTH && shared.alerts.omit(&mut row);
+        put(if is_same { RowRef::SameAlert(&row) } else { RowRef::Table(&row) })?;
     }
     for remainder in &state.backlog {
         put(RowRef::Remainder(remainder))?;
@@ -335,7 +340,9 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
             return Err(SnapshotError::Damaged("it ends within a row"));
         }
         if is_table_row(&bytes) {
-            state.put_table_row(codec::from_bytes(&bytes)?);
+            let mut row = codec::from_bytes(&bytes)?;
+            shared.alerts.share(&mut row);
+            state.put_table_row(row);
         } else {
             match codec::from_bytes(&bytes)? {
                 Row::End { rows } if rows == count => return Ok(state),
@@ -416,11 +423,15 @@ fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<()
         }
         Row::Layered(key, variable) => state.variables.put(key, Arc::new(variable)),
         Row::Project(row) => state.put_project_row(row),
-        Row::Reply(key, reply) => {
-            state.replies_order.push_back(key.clone());
-            state.replies.insert(key, Arc::new(reply));
+        Row::Reply(key, reply) => state.replies.put(key, reply),
+        Row::Event(event) => drop(state.push_event(Arc::new(event))),
+        Row::SameAlert(mut row) => {
+            shared
+                .alerts
+                .fill_in(&mut row)
+                .ok_or(SnapshotError::Damaged("an alert has no labels"))?;
+            state.put_table_row(row);
         }
-        Row::Event(event) => state.events.push_back(Arc::new(event)),
         Row::Staged(bytes) => {
             state.staging.length += bytes.len() as u64;
             state.staging.chunks.push_back(bytes.into());

@@ -4,12 +4,16 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use crate::frameworks::FrameworkRow;
 use crate::model::alert::Alert;
+use crate::model::framework::Framework;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, NodeName, ProjectName};
 use crate::model::ownership::ClusterName;
 use crate::model::reason::Reason;
+use crate::model::role::RoleBinding;
 use crate::model::time::Timestamp;
+use crate::roles::RoleRow;
 pub use crate::runs::testing::*;
 use crate::table::Table as _;
 pub use crate::znodes::testing::*;
@@ -21,7 +25,7 @@ pub fn with_format(format: u32) -> State {
 }
 
 pub fn stored_replies(state: &State) -> usize {
-    state.replies.len()
+    state.replies.rows().count()
 }
 
 pub fn budget_rows(state: &State) -> usize {
@@ -46,6 +50,14 @@ pub fn shift_times(state: &mut State, by: i64) {
 
 pub fn ensure_project(state: &mut State, name: &ProjectName, at: Timestamp) {
     state.ensure_project(name, at);
+}
+
+pub fn put_binding(state: &mut State, binding: RoleBinding) {
+    state.roles.put_row(RoleRow::Binding(binding));
+}
+
+pub fn put_framework(state: &mut State, framework: Arc<Framework>) {
+    state.frameworks.put_row(FrameworkRow::Framework(framework));
 }
 
 pub fn lease(state: &mut State, spec: &JobSpec, node: &NodeName, id: AllocId) -> Option<Ipv4Addr> {

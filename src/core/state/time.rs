@@ -103,7 +103,7 @@ impl State {
             self.allocs.insert(alloc.id, alloc);
         }
         change_each(&mut self.deployments, |one| shift_deployment(Arc::make_mut(one), by));
-        change_each(&mut self.replies, |reply| shift_all([&mut Arc::make_mut(reply).at], by));
+        self.replies.shift_times(by);
         change_each(&mut self.parts, |parts| shift_all([&mut parts.at], by));
         change_each(&mut self.zk_imports, |import| {
             let status = &mut Arc::make_mut(import).status;

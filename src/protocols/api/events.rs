@@ -32,7 +32,6 @@ use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
 use crate::query::event::EventFilter;
-use crate::query::event::kept_events;
 use crate::state::query::EventsGone;
 use crate::state::{EventRecord, State as ClusterState};
 
@@ -80,6 +79,7 @@ pub(super) async fn events(
             .map(str::parse::<NodeName>)
             .transpose()
             .map_err(|error| Problem::invalid(format!("?node=: {error}")))?,
+        ..EventFilter::default()
     };
     let since = match &query.since_time {
         Some(_) if query.since.is_some() => {
@@ -90,7 +90,9 @@ pub(super) async fn events(
             let since = text.parse::<Time>();
             let since =
                 since.map_err(|error| Problem::bad_request(format!("?since_time=: {error}")))?;
-            Some(last_index_before(&context.newest().await?.state, since.0))
+            let state = context.newest().await?.state;
+            let oldest = if query.last { 0 } else { filter.last_expired(&state) };
+            Some(last_index_before(&state, since.0).max(oldest))
         }
         _ => since(&query, &headers)?,
     };
@@ -121,7 +123,8 @@ pub(super) async fn events(
     let state = views.borrow().state.clone();
     let since = since.unwrap_or_else(|| state.last_event());
     // Checked now, while the response can still have an error status.
-    state.events_after(since).map_err(gone_problem)?;
+    filter.events_after(&state, since).map_err(gone_problem)?;
+    let filter = filter.without_earlier_projects(&state);
     drop(state);
     let reader = EventReader {
         views,
@@ -162,7 +165,7 @@ fn since(query: &EventsQuery, headers: &HeaderMap) -> Result<Option<u64>, Proble
 
 /// The last event before a time.
 fn last_index_before(state: &ClusterState, since: Timestamp) -> u64 {
-    let events = kept_events(state);
+    let events = state.kept_events_after(0);
     let first = events.partition_point(|record| record.at < since);
     events.get(first).map_or(state.last_event(), |record| record.index.saturating_sub(1))
 }
@@ -195,8 +198,11 @@ async fn page(
         )));
     }
     let view = context.view(query.consistency).await?;
-    let records = match view.state.events_after(since) {
-        Err(EventsGone { oldest }) if from_oldest => view.state.events_after(oldest),
+    let filter = filter.without_earlier_projects(&view.state);
+    let records = match filter.events_after(&view.state, since) {
+        // Such pages continue with `before`, which promises no list without gaps.
+        Err(_) if query.last && query.since.is_none() => Ok(view.state.kept_events_after(since)),
+        Err(EventsGone { oldest }) if from_oldest => filter.events_after(&view.state, oldest),
         records => records,
     }
     .map_err(gone_problem)?;
@@ -210,7 +216,8 @@ async fn page(
     if from.zip(until).is_some_and(|(from, until)| until.0 < from.0) {
         return Err(Problem::bad_request("since is later than until; swap them"));
     }
-    let kept_since = view.state.events_kept_since().map(Time);
+    let expired = Some(filter.last_expired(&view.state)).filter(|index| *index > 0);
+    let kept_since = expired.and_then(|index| view.state.event_time_after(index)).map(Time);
     let mut page = EventPage { items: Vec::new(), next_since: since, earlier: 0, kept_since };
     let (before, is_last) = (query.before, query.last);
     let fill = move || {
@@ -289,7 +296,8 @@ impl EventReader {
                 Err(_) => return Err(EventStreamEnd::Stopping),
             },
         };
-        let mut records = state.events_after(since).map_err(EventStreamEnd::Behind)?;
+        let mut records =
+            self.filter.events_after(&state, since).map_err(EventStreamEnd::Behind)?;
         records.truncate(EVENT_QUEUE_MAX);
         Ok(records)
     }

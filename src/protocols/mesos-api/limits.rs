@@ -5,7 +5,7 @@ pub(crate) use orch_planner::limits::*;
 
 // --- Mesos frameworks ---
 
-/// Frameworks that are connected at a time.
+/// Frameworks that are connected at a time; a quarter more is kept for shares.
 pub const MESOS_STREAMS_MAX: usize = 256;
 /// Bytes of a call.
 pub const MESOS_CALL_BYTES_MAX: usize = 4 << 20;

@@ -16,6 +16,7 @@ use crate::control::admission::AdmittedJob;
 use crate::control::agents::Agents;
 use crate::control::caller::https_required;
 use crate::control::gauges::GaugeSources;
+use crate::control::idempotency::key_owner;
 use crate::control::rate_limit::RatePermit;
 use crate::control::trace::CommitSpan;
 use crate::control::work_queues::WorkQueues;
@@ -206,8 +207,11 @@ impl Context {
             admission::scan(self, spec).await?;
         }
         let request = match idempotency_key {
-            Some(key) => Request::idempotent(key, command)
-                .map_err(|error| ProposeError::TooLarge(error.to_string()))?,
+            Some(key) => Request {
+                key_owner: Some(key_owner(caller, &command).into()),
+                ..Request::idempotent(key, command)
+                    .map_err(|error| ProposeError::TooLarge(error.to_string()))?
+            },
             None => command.into(),
         };
         let mut state = self.consensus.views().borrow().state.clone();

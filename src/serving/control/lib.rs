@@ -27,6 +27,7 @@ pub mod caller;
 mod context;
 pub mod federated;
 pub mod gauges;
+mod idempotency;
 pub mod identity;
 mod login;
 mod problem;

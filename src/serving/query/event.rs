@@ -1,10 +1,11 @@
 //! Converts events to the API's JSON type, and filters them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::control::ProjectScope;
 use crate::model::allocation::{AllocStatus, Health};
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
@@ -14,6 +15,7 @@ use crate::model::variable::Layer;
 use crate::model::volume::VolumeEvent;
 use crate::query::job::change_name;
 use crate::state::alerts::AlertEvent;
+use crate::state::query::EventsGone;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange, PlanEvent,
     PolicyEvent, ProjectEvent, RunEvent, State, row_event,
@@ -37,12 +39,55 @@ pub struct EventFilter {
     pub kinds: Vec<String>,
     /// Only these changes; empty: all.
     pub changes: Vec<String>,
+    /// Of these projects, only events after an index.
+    pub starts: BTreeMap<ProjectName, u64>,
 }
 
 impl EventFilter {
+    /// The projects that it is limited to; empty: all.
+    fn named_projects(&self) -> Vec<&ProjectName> {
+        match (&self.job, &self.projects) {
+            (Some(job), _) => vec![&job.project],
+            (None, ProjectScope::Only(projects)) => projects.iter().collect(),
+            (None, ProjectScope::All) => Vec::new(),
+        }
+    }
+
+    /// Leaves out the events of deleted projects that had the name of one of its projects.
+    #[must_use]
+    pub fn without_earlier_projects(self, state: &State) -> Self {
+        let start =
+            |name: &ProjectName| Some((name.clone(), state.earlier_project_end(name)?.event));
+        Self { starts: self.named_projects().into_iter().filter_map(start).collect(), ..self }
+    }
+
+    /// The index after which none of its events has expired.
+    pub fn last_expired(&self, state: &State) -> u64 {
+        let each =
+            self.named_projects().into_iter().map(|name| state.last_expired_event(Some(name)));
+        each.max().unwrap_or_else(|| state.last_expired_event(None))
+    }
+
+    /// The events after `index` to select from, oldest first.
+    ///
+    /// # Errors
+    /// Some that could pass it have expired.
+    pub fn events_after(
+        &self,
+        state: &State,
+        index: u64,
+    ) -> Result<Vec<Arc<EventRecord>>, EventsGone> {
+        let oldest = self.last_expired(state);
+        if index < oldest { Err(EventsGone { oldest }) } else { Ok(state.kept_events_after(index)) }
+    }
+
     /// The row of an event that passes the filter.
     pub fn select(&self, record: &EventRecord) -> Option<EventRow> {
-        if !self.matches(&record.event) || self.failures && !is_failure(&record.event) {
+        let start = record.event.project().and_then(|project| self.starts.get(project));
+        if start.is_some_and(|start| record.index <= *start)
+            || !self.matches(&record.event)
+            || self.failures && !is_failure(&record.event)
+        {
             return None;
         }
         let is_among = |list: &[String], value| list.is_empty() || list.contains(value);
@@ -71,29 +116,13 @@ impl EventFilter {
 
     /// Whether an event concerns the job, projects and node. `Restored` concerns all.
     pub fn matches(&self, event: &Event) -> bool {
-        let (job, project, node) = match event {
+        let node = match event {
             Event::Restored => return true,
-            Event::JobChanged { job, .. }
-            | Event::JobScaled { job, .. }
-            | Event::DeploymentChanged { job, .. }
-            | Event::RunChanged { job, .. } => (Some(job), Some(&job.project), None),
-            Event::AllocChanged { job, node, .. } => (Some(job), Some(&job.project), Some(node)),
-            Event::AnomalyChanged { anomaly } => {
-                (Some(&anomaly.job), Some(&anomaly.job.project), None)
-            }
-            Event::NodeChanged { node, .. } => (None, None, Some(node)),
-            Event::VariableChanged { project, .. } | Event::ProjectChanged { project, .. } => {
-                (None, Some(project), None)
-            }
-            row_event!() => (None, event.row_change().and_then(|row| row.project), None),
-            Event::LayerChanged { layer: Layer::Job(job), .. } => {
-                (Some(job), Some(&job.project), None)
-            }
-            Event::LayerChanged { layer, .. } => (None, layer.project(), None),
-            Event::PlanChanged { .. } | Event::TimeSet { .. } => (None, None, None),
+            Event::AllocChanged { node, .. } | Event::NodeChanged { node, .. } => Some(node),
+            _ => None,
         };
-        self.job.as_ref().is_none_or(|wanted| job == Some(wanted))
-            && self.projects.includes_owner(project)
+        self.job.as_ref().is_none_or(|wanted| event.job() == Some(wanted))
+            && self.projects.includes_owner(event.project())
             && self.node.as_ref().is_none_or(|wanted| node == Some(wanted))
     }
 }
@@ -367,9 +396,4 @@ fn node_change_name(change: NodeChange) -> &'static str {
         NodeChange::Draining => "draining",
         NodeChange::Removed => "removed",
     }
-}
-
-/// All events that have not expired, oldest first.
-pub fn kept_events(state: &State) -> Vec<Arc<EventRecord>> {
-    state.events_after(0).or_else(|gone| state.events_after(gone.oldest)).unwrap_or_default()
 }

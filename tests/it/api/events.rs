@@ -2,6 +2,8 @@
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use orch::model::alert::{Alert, AlertId};
+use orch::state::alerts::AlertChange;
 use serde_json::Value;
 use tokio_tungstenite::tungstenite::Message;
 
@@ -132,6 +134,41 @@ async fn what_is_no_longer_kept_is_said() {
     // As after the state was restored: what was seen before will never come.
     let ahead = api.get("/v1/events?since=999999999").await;
     assert!(ahead.problem(410, "events_gone").contains("does not exist yet"));
+}
+
+#[tokio::test]
+async fn a_busy_project_erases_no_events_of_another() {
+    let api = TestApi::start().await;
+    api.propose(orch::state::Command::RaiseFormat { format: orch::state::format::FOURTH }).await;
+    api.put("quiet?project=blog", "1").await.ok();
+    let switch = AlertChange::Switch(Some(Default::default()), "A".into(), true);
+    let alert = |fingerprint| Alert {
+        id: AlertId { project: Some(Default::default()), fingerprint },
+        firing_since: Some(Default::default()),
+        ..Default::default()
+    };
+    api.propose(switch.into()).await;
+    let alerts: Vec<_> = (0..1000).map(|number| std::sync::Arc::new(alert(number))).collect();
+    for _ in 0..orch::limits::EVENTS_KEPT / 2000 {
+        api.propose(AlertChange::Activate(alerts.clone()).into()).await;
+        api.propose(AlertChange::Resolve(alerts.iter().map(|one| one.id.clone()).collect()).into())
+            .await;
+    }
+    let page = api.get("/v1/events?follow=false&project=blog").await.ok().value();
+    assert_eq!((&page["items"][0]["path"], &page["kept_since"]), (&"quiet".into(), &Value::Null));
+    assert_eq!(Sse::open(&api, "?since=0&project=blog", &[]).await.indexes(1).await, [1]);
+    for query in ["since=0", "since=0&project=default", "since=0&follow=false&last=true"] {
+        api.get(&format!("/v1/events?{query}")).await.problem(410, "events_gone");
+    }
+    let address = format!("http://{}", api.serve().await);
+    let list = move || {
+        crate::support::orch_with(
+            &[("ORCH_ADDR", &address)],
+            &["events", "--since", "1h", "--find", "quiet"],
+            b"",
+        )
+    };
+    tokio::task::spawn_blocking(list).await.unwrap().ok().says(&["quiet"]);
 }
 
 #[tokio::test]

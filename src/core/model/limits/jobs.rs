@@ -225,7 +225,7 @@ pub const UPDATE_STEPS_MAX: usize = 32;
 pub const CHECK_QUERY_BYTES_MAX: usize = 4096;
 /// Anomalies kept of each job.
 pub const ANOMALIES_KEPT_PER_JOB: usize = 16;
-/// Jobs whose anomalies are kept; those of the job that has been quiet the longest expire first.
+/// Jobs whose anomalies are kept.
 pub const ANOMALY_JOBS_MAX: usize = 1000;
 /// Anomalies that start or end at a time; others follow a minute later.
 pub const ANOMALY_CHANGES_MAX: usize = 50;
@@ -243,6 +243,8 @@ pub const EXITS_REPORTED_MAX: usize = 4;
 pub const EXIT_REASON_BYTES_MAX: usize = 320;
 /// Events kept, from which a stream can resume.
 pub const EVENTS_KEPT: usize = 20_000;
+/// Older events that are kept beside those, of the projects that have the fewest.
+pub const OLDER_EVENTS_KEPT: usize = 5000;
 /// Notes kept with each allocation.
 pub const ALLOCATION_NOTES_KEPT: usize = 12;
 /// Replies kept for requests with an `Idempotency-Key`.
@@ -271,6 +273,8 @@ pub const LAYER_RESERVATION_MS: u64 = 10_000;
 
 /// Projects that can be created.
 pub const PROJECTS_MAX: usize = 100_000;
+/// Deleted projects whose history is hidden from a new one of the same name.
+pub const DELETED_PROJECTS_KEPT: usize = 10_000;
 /// Bytes of a project's description, of a label's value, and of each text in a policy.
 pub const PROJECT_TEXT_BYTES_MAX: usize = 1024;
 /// Host names, paths, volumes and networks that one project owns.
@@ -313,7 +317,7 @@ pub const PROJECT_SECRETS_MAX: usize = 5000;
 pub const TASK_SECRETS_MAX: usize = 100;
 /// Custom roles of a cluster.
 pub const ROLES_MAX: usize = 1000;
-/// Bindings of roles in a cluster.
+/// Bindings of roles in a cluster; a quarter more is kept for shares.
 pub const BINDINGS_MAX: usize = 20_000;
 /// Issuers of a cluster.
 pub const ISSUERS_MAX: usize = 32;

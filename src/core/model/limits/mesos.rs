@@ -2,7 +2,8 @@
 
 // --- Mesos frameworks ---
 
-/// Frameworks of one cluster, with removed ones whose job is still kept.
+/// Frameworks of one cluster, with removed ones whose job is still kept; a quarter more is kept for
+/// shares.
 pub const FRAMEWORKS_MAX: usize = 10_000;
 /// Frameworks of one project that are not removed.
 pub const PROJECT_FRAMEWORKS_MAX: usize = 100;

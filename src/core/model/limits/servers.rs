@@ -45,13 +45,14 @@ pub const SERVERS_MAX: usize = 32;
 
 /// Receivers of one project, and those of the cluster itself.
 pub const PROJECT_RECEIVERS_MAX: usize = 16;
-/// Receivers of all projects together.
+/// Receivers of all projects together; a quarter more is kept for shares.
 pub const RECEIVERS_MAX: usize = 500;
-/// Resolved alerts that wait for one receiver; further ones are dropped and counted.
+/// Resolved alerts that wait for one receiver; a quarter more is kept for shares. Further ones
+/// are dropped and counted.
 pub const RECEIVER_RESOLVED_MAX: usize = 10_000;
 /// Silences of one project, and those of the cluster itself.
 pub const PROJECT_SILENCES_MAX: usize = 100;
-/// Silences of all projects together.
+/// Silences of all projects together; a quarter more is kept for shares.
 pub const SILENCES_MAX: usize = 1000;
 /// Alerts in one notification; a larger group gets several.
 pub const NOTIFICATION_ALERTS_MAX: usize = 100;

@@ -2,7 +2,7 @@
 
 // --- Sources ---
 
-/// Sources of one cluster.
+/// Sources of one cluster; a quarter more is kept for shares.
 pub const SOURCES_MAX: usize = 1000;
 /// Sources of one project.
 pub const PROJECT_SOURCES_MAX: usize = 32;

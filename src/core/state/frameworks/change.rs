@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::TaskLaunch;
+use crate::cluster_limits::ClusterLimit;
 use crate::limits::{
     FRAMEWORKS_MAX, NAME_CHARS_MAX, PROJECT_FRAMEWORKS_MAX, PROJECT_REMOVED_FRAMEWORKS_KEPT,
 };
@@ -177,13 +178,16 @@ impl ApplyContext<'_> {
         let mut names = job_names(name)
             .inspect(|_| self.work.add(cost::ROW))
             .filter_map(|name| Some(JobId { project: project.clone(), name: name.parse().ok()? }));
-        let job = names.find(|job| state.job(job).is_none());
-        let job = job.filter(|_| state.frameworks.all().len() < FRAMEWORKS_MAX).ok_or_else(|| {
+        let full = || {
             too_many(format!(
                 "there are {FRAMEWORKS_MAX} frameworks, the limit; purge removed ones: orch stop \
                  JOB --purge"
             ))
-        })?;
+        };
+        let job = names.find(|job| state.job(job).is_none()).ok_or_else(full)?;
+        if state.frameworks.all().len() >= FRAMEWORKS_MAX {
+            self.check_share(ClusterLimit::Frameworks, Some(project), full())?;
+        }
         let spec = JobSpec::new(job.name.clone(), JobKind::Framework, Vec::new());
         let spec = Arc::new(JobSpec { project: project.clone(), ..spec });
         if let Some(project) = state.projects.get(project) {

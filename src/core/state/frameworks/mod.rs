@@ -11,4 +11,5 @@ mod table;
 
 pub use self::change::FrameworkChange;
 pub use self::launch::{LaunchRefusal, TaskLaunch};
+pub(crate) use self::table::FrameworkRow;
 pub use self::table::FrameworkTable;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::queue::{DeliveryResult, DeliveryStatus, ReceiverQueue};
 use super::table::{NODE_LOST, node_of};
+use crate::cluster_limits::ClusterLimit;
 use crate::format::{FOURTH, THIRD};
 use crate::limits::{PROJECT_RECEIVERS_MAX, PROJECT_SILENCES_MAX, RECEIVERS_MAX, SILENCES_MAX};
 use crate::model::alert::{Alert, AlertId};
@@ -137,8 +138,9 @@ impl ApplyContext<'_> {
             };
             self.work.add(if self.state.format() >= FOURTH { scan } else { 0 });
             let is_dropped = self.state.drops_resolution(queue, alert, now);
+            let projects = self.state.sharing_projects();
             if let Some(queue) = self.state.notifications.queue_mut(&receiver.id) {
-                queue.resolve(&alert.id, is_dropped, now);
+                queue.resolve(&alert.id, is_dropped, projects, now);
             }
         }
     }
@@ -172,7 +174,7 @@ impl ApplyContext<'_> {
                 queue.take(id);
             } else if alerts.get(id).is_none_or(|alert| alert.firing_since.is_none()) {
                 let is_dropped = self.state.drops_resolution(&queue, &entry.alert, now);
-                queue.resolve(id, is_dropped, now);
+                queue.resolve(id, is_dropped, self.state.sharing_projects(), now);
             }
         }
         for alert in alerts.firing() {
@@ -200,7 +202,8 @@ impl ApplyContext<'_> {
             Some(known) => ReceiverQueue::clone(known),
             None => {
                 check_count("receivers", table.receivers_of(project).len(), PROJECT_RECEIVERS_MAX)?;
-                check_count("receivers of all projects", table.queues.len(), RECEIVERS_MAX)?;
+                check_count("receivers of all projects", table.queues.len(), RECEIVERS_MAX)
+                    .or_else(|full| self.check_share(ClusterLimit::Receivers, project, full))?;
                 ReceiverQueue::new(receiver.clone(), fresh.clone())
             }
         };
@@ -228,7 +231,11 @@ impl ApplyContext<'_> {
         let replaced = same.map(|place| kept.remove(place).id);
         let own = kept.iter().filter(|one| one.project == silence.project).count();
         check_count("silences", own, PROJECT_SILENCES_MAX)?;
-        check_count("silences of all projects", kept.len(), SILENCES_MAX)?;
+        if replaced.is_none() || self.state.format() < FOURTH {
+            check_count("silences of all projects", kept.len(), SILENCES_MAX).or_else(|full| {
+                self.check_share(ClusterLimit::Silences, silence.project.as_ref(), full)
+            })?;
+        }
         self.ensure_notified_project(silence.project.as_ref())?;
         let table = &mut self.state.notifications;
         let id = replaced.unwrap_or(table.last_silence + 1);

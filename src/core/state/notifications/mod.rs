@@ -5,8 +5,10 @@
 
 mod change;
 mod queue;
+mod shared;
 mod table;
 
 pub use self::change::NotificationChange;
 pub use self::queue::{DeliveryResult, DeliveryStatus, Notification, NotifiedAlert, ReceiverQueue};
+pub(crate) use self::shared::SharedAlerts;
 pub use self::table::NotificationTable;

@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{NOTIFICATION_ALERTS_MAX, NOTIFICATION_RETRY_MS_MAX, RECEIVER_RESOLVED_MAX};
 use crate::model::alert::{Alert, AlertId, LabelSet};
+use crate::model::name::ProjectName;
 use crate::model::notification::{Receiver, ReceiverKind, label_value};
+use crate::model::share::SharedLimit;
 use crate::model::time::{Millis, Timestamp};
 
 const NEVER: Timestamp = Timestamp(u64::MAX);
@@ -101,11 +103,13 @@ pub struct ReceiverQueue {
     pub(super) alerts: OrdMap<AlertId, Arc<QueuedAlert>>,
     /// How many of them are resolved.
     resolved: usize,
+    /// The same by project.
+    resolved_of: OrdMap<Option<ProjectName>, u64>,
 }
 
 impl ReceiverQueue {
     pub fn new(receiver: Arc<Receiver>, status: DeliveryStatus) -> Self {
-        Self { receiver, status, alerts: OrdMap::new(), resolved: 0 }
+        Self { receiver, status, alerts: OrdMap::new(), resolved: 0, resolved_of: OrdMap::new() }
     }
 
     /// Whether it has nothing to send until an alert fires.
@@ -131,13 +135,22 @@ impl ReceiverQueue {
     }
 
     pub(super) fn insert(&mut self, entry: QueuedAlert) {
-        self.resolved += usize::from(entry.resolved_at.is_some());
+        if entry.resolved_at.is_some() {
+            self.resolved += 1;
+            *self.resolved_of.entry(entry.alert.id.project.clone()).or_default() += 1;
+        }
         self.alerts.insert(entry.alert.id.clone(), Arc::new(entry));
     }
 
     pub(super) fn take(&mut self, id: &AlertId) -> Option<QueuedAlert> {
         let entry = self.alerts.remove(id)?;
-        self.resolved -= usize::from(entry.resolved_at.is_some());
+        if entry.resolved_at.is_some() {
+            self.resolved -= 1;
+            match self.resolved_of.get_mut(&id.project) {
+                Some(count @ 2..) => *count -= 1,
+                _ => drop(self.resolved_of.remove(&id.project)),
+            }
+        }
         Some(Arc::unwrap_or_clone(entry))
     }
 
@@ -158,7 +171,14 @@ impl ReceiverQueue {
     }
 
     /// Queues a resolution; that of a suppressed alert only if the receiver knows the alert.
-    pub fn resolve(&mut self, id: &AlertId, is_suppressed: bool, now: Timestamp) {
+    /// `projects` is the number of those that have a share of a full queue.
+    pub fn resolve(
+        &mut self,
+        id: &AlertId,
+        is_suppressed: bool,
+        projects: Option<usize>,
+        now: Timestamp,
+    ) {
         let Some(mut entry) = self.take(id) else { return };
         if is_suppressed {
             if entry.sent_at.is_none() {
@@ -166,7 +186,11 @@ impl ReceiverQueue {
             }
             entry.queued_at = None;
         }
-        if self.resolved >= RECEIVER_RESOLVED_MAX {
+        let has_share = |projects| {
+            let own = self.resolved_of.get(&id.project).copied().unwrap_or(0);
+            SharedLimit::above(RECEIVER_RESOLVED_MAX, self.resolved, projects).free(own) > 0
+        };
+        if self.resolved >= RECEIVER_RESOLVED_MAX && !projects.is_some_and(has_share) {
             self.status.dropped += 1;
             return;
         }
@@ -239,6 +263,13 @@ impl ReceiverQueue {
         if count == 0 {
             return Err(order.first().map_or(NEVER, |(at, _)| *at));
         }
+        // Projects with few due groups come first, so that one with many delays no other.
+        let project_of = |group: usize| &groups[group].1[0].alert.id.project;
+        let mut due_groups = BTreeMap::<_, usize>::new();
+        for (_, group) in &order[..count] {
+            *due_groups.entry(project_of(*group)).or_default() += 1;
+        }
+        order[..count].sort_by_key(|(_, group)| due_groups[project_of(*group)]);
         // After a failure another group is next, so that a refused message can't block the others.
         let (values, group) = &groups[order[status.failures as usize % count].1];
         let labels = receiver.group_by.iter().zip(values).filter(|(_, value)| !value.is_empty());

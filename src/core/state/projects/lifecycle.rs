@@ -378,9 +378,10 @@ impl ApplyContext<'_> {
             && !self.state.alerts().has_active_in(name)
             && (!self.state.is_bounded() || variables().next().is_none())
         {
-            self.state.remove_project(name);
             self.release_names(name);
             self.emit_project_event(name, ProjectEvent::Deleted, "");
+            self.work.add(self.state.record_project_end(name));
+            self.state.remove_project(name);
         }
     }
 }

@@ -114,7 +114,7 @@ impl RunChange {
     }
 
     /// The project in which a user changes something.
-    pub(crate) fn project(&self) -> Option<&ProjectName> {
+    pub fn project(&self) -> Option<&ProjectName> {
         match self {
             Self::Start { job, .. } | Self::Hook { job, .. } => Some(&job.project),
             Self::Backfill { job, .. } => Some(&job.project),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{ItemContent, Source, SourceAction, SourceChange, SyncStep, WriteAction};
+use crate::cluster_limits::ClusterLimit;
 use crate::format::{FOURTH, THIRD};
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
@@ -162,7 +163,7 @@ impl ApplyContext<'_> {
             return Err(conflict(format!("after: source {id} would wait for itself; remove it")));
         }
         if table.get(id).is_none() {
-            self.admit_source(id)?;
+            self.admit_source(id, spec)?;
         } else if source.spec == *spec && source.revoked.is_none() {
             return Ok(());
         } else if source.spec.separate != spec.separate && !source.items.is_empty() {
@@ -194,14 +195,20 @@ impl ApplyContext<'_> {
     }
 
     /// Checks the limits for a new source, and gives it a role unless it has one.
-    fn admit_source(&mut self, id: &SourceId) -> Result<(), Rejected> {
+    fn admit_source(&mut self, id: &SourceId, spec: &SourceSpec) -> Result<(), Rejected> {
         let table = &self.state.sources;
-        if table.all.len() >= SOURCES_MAX || table.of(&id.project).len() >= PROJECT_SOURCES_MAX {
+        let is_project_full = table.of(&id.project).len() >= PROJECT_SOURCES_MAX;
+        if table.all.len() >= SOURCES_MAX || is_project_full {
             let message = format!(
                 "source {id} exceeds the limit of {PROJECT_SOURCES_MAX} in a project, or of \
                  {SOURCES_MAX} in the cluster; remove another"
             );
-            return Err(Rejected::new(RejectedCode::TooLarge, message));
+            let full = Rejected::new(RejectedCode::TooLarge, message);
+            if is_project_full {
+                return Err(full);
+            }
+            let owner = spec.preview_of.as_ref().map_or(id, |origin| &origin.parent);
+            self.check_share(ClusterLimit::Sources, Some(&owner.project), full)?;
         }
         let subject = Subject::Source(id.clone());
         if self.state.roles.of_subject(&subject).is_empty()

@@ -225,7 +225,8 @@ impl ApplyContext<'_> {
         if deleted && self.state.format() < SECOND {
             self.state.variables.remove(key)
         } else {
-            self.state.variables.put(key.clone(), new)
+            self.state.variables.put(key.clone(), new);
+            self.state.variables.expire_deleted(self.state.sharing_projects().is_some());
         }
         self.emit(match layer {
             Layer::Project(project) => Event::VariableChanged { project, path, deleted },

@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::QueuedWrite;
+use crate::eviction::EvictionIndex;
 use crate::limits::{CHECK_WORK_MS, DELETED_VARIABLES_KEPT, RENDERED_BYTES_MAX};
 use crate::model::configuration::{ConfigTree, PathSet, render};
 use crate::model::job::JobSpec;
@@ -29,6 +30,8 @@ pub struct VariableTable {
     // Indexes, derived from the above.
     /// The deleted ones by their index, oldest first.
     deletions: OrdSet<(u64, VariableKey)>,
+    /// The same by project.
+    deletions_of: EvictionIndex<Option<ProjectName>, (u64, VariableKey)>,
     /// The layers that have a schema.
     schemas: OrdSet<Layer>,
     locked: OrdSet<VariableKey>,
@@ -280,9 +283,15 @@ impl VariableTable {
         }
         self.live.remove(&key);
         self.deletions.insert((variable.modified_index, key.clone()));
+        self.deletions_of.insert(key.0.project().cloned(), (variable.modified_index, key.clone()));
         self.deleted.insert(key, variable);
+    }
+
+    /// Beyond the limit, removes the oldest deleted variable: of the project with the most, or of all.
+    pub(super) fn expire_deleted(&mut self, by_project: bool) {
+        let oldest = if by_project { self.deletions_of.victim() } else { self.deletions.get_min() };
         if self.deleted.len() > DELETED_VARIABLES_KEPT
-            && let Some((_, oldest)) = self.deletions.get_min().cloned()
+            && let Some((_, oldest)) = oldest.cloned()
         {
             self.purge_deleted(&oldest);
         }
@@ -311,7 +320,9 @@ impl VariableTable {
     fn purge_deleted(&mut self, key: &VariableKey) {
         if let Some(known) = self.deleted.get(key).cloned() {
             self.deleted.remove(key);
-            self.deletions.remove(&(known.modified_index, key.clone()));
+            let deletion = (known.modified_index, key.clone());
+            self.deletions.remove(&deletion);
+            self.deletions_of.remove(key.0.project().cloned(), &deletion);
         }
     }
 

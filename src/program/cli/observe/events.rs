@@ -116,22 +116,48 @@ async fn print_stored(query: EventsQuery, context: &Context) -> Outcome {
         let since_time = query.since_time.clone().filter(|_| since.is_none());
         let limit = Some(API_PAGE_ROWS_MAX);
         let query = EventsQuery { since, since_time, limit, ..query.clone() };
-        // The default of this parameter is `true`, and `query` leaves out `false`.
-        let call = ApiCall::get(["events"]).query(&query).parameter("follow", "false");
-        let page: EventPage = context.client.json(call).await?;
+        let page = read_page(&query, context).await?;
+        let mut older = Vec::new();
+        if since.is_none() && page.kept_since.is_some() {
+            let first = page.items.first().map_or(page.next_since + 1, |event| event.index);
+            older = read_before(first, &query, context).await?;
+        }
         let asked = query.since_time.as_deref().and_then(|text| text.parse::<Time>().ok());
         if let Some(kept) =
             page.kept_since.filter(|kept| asked.is_some_and(|asked| asked.0 < kept.0))
         {
-            note(&format!("events before {kept} have expired"));
+            let some = if older.is_empty() { "" } else { "some " };
+            note(&format!("{some}events before {kept} have expired"));
         }
-        for event in &page.items {
+        for event in older.iter().chain(&page.items) {
             print(event, context)?;
         }
         if page.items.is_empty() || since == Some(page.next_since) {
             return Ok(Exit::DONE);
         }
         since = Some(page.next_since);
+    }
+}
+
+async fn read_page(query: &EventsQuery, context: &Context) -> Result<EventPage, Failure> {
+    // The default of this parameter is `true`, and `query` leaves out `false`.
+    context.client.json(ApiCall::get(["events"]).query(query).parameter("follow", "false")).await
+}
+
+/// The events that are kept before an index, although others between them have expired.
+async fn read_before(
+    index: u64,
+    query: &EventsQuery,
+    context: &Context,
+) -> Result<Vec<EventRow>, Failure> {
+    let mut events = Vec::<EventRow>::new();
+    loop {
+        let before = Some(events.first().map_or(index, |event| event.index));
+        let page = read_page(&EventsQuery { before, last: true, ..query.clone() }, context).await?;
+        events.splice(..0, page.items);
+        if page.earlier == 0 {
+            return Ok(events);
+        }
     }
 }
 

@@ -38,7 +38,7 @@ use crate::query::logs::fallback::{
     FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted,
 };
 use crate::query::logs::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
-use crate::query::logs::scope::{LogScope, readable_since, task_names};
+use crate::query::logs::scope::{LogScope, is_readable, readable_since, task_names};
 use crate::query::logs::selector::LogSelector;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{LogCursor, LogField, LogsRequest, SessionRequest};
@@ -345,7 +345,9 @@ pub(crate) async fn job_logs(
         };
         let time = (Timestamp(options.since), until);
         forgotten = ExpiredAllocation::of_job(&context, &id, time, &selector).await?;
-        forgotten.retain(|one| view.state.alloc(one.id).is_none());
+        forgotten.retain(|one| {
+            view.state.alloc(one.id).is_none() && is_readable(&caller, &view.state, one)
+        });
     }
     // The newest, if there are too many.
     let surplus = forgotten.len().saturating_sub(API_LOG_SOURCES_MAX / 2);

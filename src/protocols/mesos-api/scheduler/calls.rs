@@ -28,6 +28,7 @@ use crate::http::listener::ConnectionOwner;
 use crate::limits::{MESOS_CALL_BYTES_MAX, MESOS_STREAMS_MAX};
 use crate::listener::{MesosListener, as_subscriber, error_response};
 use crate::model::node::NodeState;
+use crate::model::share::SharedLimit;
 use crate::model::time::Millis;
 use crate::state::frameworks::FrameworkChange;
 use crate::state::{Command, Reply, State};
@@ -187,11 +188,13 @@ impl Scheduler {
         let _subscribing = self.subscribing.lock().await;
         let term = self.lock().term.ok_or_else(no_leader)?;
         let is_replaced = |own: &Subscription| matches!(&change, FrameworkChange::Subscribe { id: Some(id), .. } if *id == own.framework.id);
-        if self.lock().connected.values().filter(|own| !is_replaced(own)).count()
-            >= MESOS_STREAMS_MAX
-        {
-            let detail =
-                format!("{MESOS_STREAMS_MAX} frameworks are connected, the limit; stop one");
+        let is_own = |own: &Subscription| matches!(&change, FrameworkChange::Subscribe { project, .. } if *project == own.framework.job.project);
+        let count = |wanted: &dyn Fn(&Subscription) -> bool| {
+            self.lock().connected.values().filter(|own| !is_replaced(own) && wanted(own)).count()
+        };
+        let (all, projects) = (count(&|_| true), self.state().projects().all().len());
+        if SharedLimit::above(MESOS_STREAMS_MAX, all, projects).free(count(&is_own) as u64) == 0 {
+            let detail = format!("{all} frameworks are connected, the limit; stop one");
             return Err(Problem::unavailable("too_many_streams", detail));
         }
         let events = EventSender::default();

@@ -280,7 +280,7 @@ impl AnomalyMonitor {
         let started = found.filter(|one| {
             self.now - millis(one.started_at) <= REPORT_WITHIN
                 && runs(&one.job)
-                && table.accepts(one)
+                && state.accepts_anomaly(one)
         });
         AnomalyChange(ended.chain(started).take(ANOMALY_CHANGES_MAX).collect())
     }

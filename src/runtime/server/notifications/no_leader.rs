@@ -89,7 +89,7 @@ impl Controller for NoLeaderAlarm {
                     if checks_left == 0 {
                         queue.fire(&alert, now);
                     } else {
-                        queue.resolve(&alert.id, is_silenced, now);
+                        queue.resolve(&alert.id, is_silenced, None, now);
                     }
                     if !*is_sending && let Ok(due) = queue.due(&|_| is_silenced, now) {
                         *is_sending = true;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use crate::control::{Context, Problem};
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
-use crate::query::event::kept_events;
 use crate::query::logs::merge::{LogOrigin, ReplicaLogSource};
 use crate::query::logs::selector::LogSelector;
 use crate::query::measurements::report;
@@ -86,7 +85,7 @@ impl ExpiredAllocation {
 /// Allocations that may have been placed and purged between two measurements: only events have them.
 fn brief_allocations(state: &State, since: Timestamp, until: Timestamp) -> Vec<Labels> {
     let (mut placed, mut found) = (BTreeMap::new(), Vec::new());
-    for record in kept_events(state) {
+    for record in state.kept_events_after(0) {
         let Event::AllocChanged { alloc, job, index, node, change, .. } = &record.event else {
             continue;
         };

@@ -6,7 +6,6 @@ use crate::model::name::{AllocId, TaskName};
 use crate::model::node::NodeState;
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
-use crate::query::event::kept_events;
 use crate::server::SessionError;
 use crate::state::{AllocChange, Event, EventRecord, State};
 use crate::view::allocation::LogLine;
@@ -111,7 +110,7 @@ impl LogsUnavailable {
 /// Describes a deleted allocation from its events; none if it never existed.
 pub fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
     let mut description = String::new();
-    for record in kept_events(state).iter().rev() {
+    for record in state.kept_events_after(0).iter().rev() {
         let EventRecord { at, event, .. } = &**record;
         let Event::AllocChanged { alloc, job, index, node, change, status, message, .. } = event
         else {

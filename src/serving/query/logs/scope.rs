@@ -91,6 +91,7 @@ impl LogScope {
         let mut found = expired::find(context, matchers, times, true).await?;
         found.retain(|one| {
             state.alloc(one.id).is_none()
+                && is_readable(&self.caller, state, one)
                 && self.has_job(&one.job)
                 && self.has_replica(one.index, one.id)
         });
@@ -144,6 +145,12 @@ pub fn readable_since(caller: &Caller, state: &State, job: &JobId) -> u64 {
         return 0;
     }
     state.projects().get(&job.project).map_or(state.stamp().at.0, |owner| owner.created_at.0)
+}
+
+/// Whether the caller may see an allocation: not one of a deleted project of the same name.
+pub fn is_readable(caller: &Caller, state: &State, alloc: &ExpiredAllocation) -> bool {
+    state.earlier_project_end(&alloc.job.project).is_none_or(|end| alloc.id > end.alloc)
+        || caller.may(READ_LOGS, None)
 }
 
 /// The names of a job's tasks, including those of its steps.

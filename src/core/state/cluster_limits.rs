@@ -1,0 +1,114 @@
+//! The limits of the whole cluster that refuse further rows, and what each project uses of them.
+//! [`SharedLimit`] has the rule.
+//!
+//! Rows are only counted by project once a table is nearly full. A preview counts for the project
+//! of its source, so that branches add no shares.
+
+use std::collections::BTreeMap;
+
+use super::format::FOURTH;
+use super::{ApplyContext, Rejected, RejectedCode, State, cost};
+use crate::limits::{BINDINGS_MAX, FRAMEWORKS_MAX, RECEIVERS_MAX, SILENCES_MAX, SOURCES_MAX};
+use crate::model::name::ProjectName;
+use crate::model::share::SharedLimit;
+use crate::model::time::Timestamp;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClusterLimit {
+    Receivers,
+    Silences,
+    Sources,
+    Frameworks,
+    Bindings,
+}
+
+impl ClusterLimit {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Receivers => "receivers",
+            Self::Silences => "silences",
+            Self::Sources => "sources",
+            Self::Frameworks => "frameworks",
+            Self::Bindings => "bindings",
+        }
+    }
+}
+
+impl State {
+    /// A limit, and the rows of each project; those without one are the cluster's own.
+    pub fn use_of(
+        &self,
+        limit: ClusterLimit,
+        now: Timestamp,
+    ) -> (SharedLimit, BTreeMap<Option<&ProjectName>, u64>) {
+        let (common, owners): (usize, Vec<_>) = match limit {
+            ClusterLimit::Receivers => (
+                RECEIVERS_MAX,
+                self.notifications.queues.keys().map(|id| id.project.as_ref()).collect(),
+            ),
+            ClusterLimit::Silences => {
+                let all = self.notifications.silences().iter().filter(|one| now < one.until);
+                (SILENCES_MAX, all.map(|one| one.project.as_ref()).collect())
+            }
+            ClusterLimit::Sources => {
+                (SOURCES_MAX, self.sources.all().map(|(id, _)| Some(&id.project)).collect())
+            }
+            ClusterLimit::Frameworks => {
+                (FRAMEWORKS_MAX, self.frameworks.all().map(|one| Some(&one.job.project)).collect())
+            }
+            ClusterLimit::Bindings => {
+                (BINDINGS_MAX, self.roles.bindings().map(|one| one.project.as_ref()).collect())
+            }
+        };
+        let (parents, mut rows) = (self.preview_parents(), BTreeMap::new());
+        for owner in &owners {
+            *rows.entry(parents.get(owner).copied().or(*owner)).or_default() += 1;
+        }
+        let projects = self.projects.all().len().saturating_sub(parents.len());
+        (SharedLimit::above(common, owners.len(), projects), rows)
+    }
+
+    /// The number of projects that have a share; none below format 4, which has no shares.
+    pub(crate) fn sharing_projects(&self) -> Option<usize> {
+        (self.format() >= FOURTH).then(|| self.projects.all().len())
+    }
+
+    /// For the project of each preview, that of its source.
+    fn preview_parents(&self) -> BTreeMap<Option<&ProjectName>, &ProjectName> {
+        let all = self.sources.all();
+        all.filter_map(|(id, one)| {
+            Some((Some(&id.project), &one.spec.preview_of.as_ref()?.parent.project))
+        })
+        .collect()
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Admits a row to a table that is nearly full, if its project uses less than its share. Below
+    /// format 4, it is refused with `full`.
+    pub(crate) fn check_share(
+        &self,
+        limit: ClusterLimit,
+        project: Option<&ProjectName>,
+        full: Rejected,
+    ) -> Result<(), Rejected> {
+        if self.state.format() < FOURTH {
+            return Err(full);
+        }
+        let (whole, rows) = self.state.use_of(limit, self.stamp.at);
+        self.work.add((whole.used + 2 * SOURCES_MAX as u64) * cost::LOOKUP);
+        let project = self.state.preview_parents().get(&project).copied().or(project);
+        let own = rows.get(&project).copied().unwrap_or(0);
+        if whole.free(own) > 0 {
+            return Ok(());
+        }
+        let owner =
+            project.map_or("the cluster itself".to_owned(), |name| format!("project {name}"));
+        let (what, used, max, share) = (limit.as_str(), whole.used, whole.max, whole.share());
+        let message = format!(
+            "the cluster has {used} of at most {max} {what}, and {owner} has {own} with a share of \
+             {share}; remove some first"
+        );
+        Err(Rejected::new(RejectedCode::TooLarge, message))
+    }
+}

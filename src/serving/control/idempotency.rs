@@ -1,0 +1,60 @@
+//! The owner of an `Idempotency-Key`: its caller, and the project for which its reply counts.
+
+use crate::control::Caller;
+use crate::model::access::ANONYMOUS_TOKEN;
+use crate::model::name::ProjectName;
+use crate::state::alerts::AlertChange;
+use crate::state::notifications::NotificationChange;
+use crate::state::topics::TopicChange;
+use crate::state::{Command, KeyOwner};
+
+pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
+    let (named, token) = (project_of(command), caller.token().ok().flatten());
+    let Some(token) = token.filter(|_| caller.name() != ANONYMOUS_TOKEN) else {
+        // Callers without a token, such as webhooks, only differ by the project that they change.
+        let caller = format!("{ANONYMOUS_TOKEN} in {}", named.cloned().unwrap_or_default());
+        return KeyOwner { caller, project: named.cloned() };
+    };
+    // Deleting or creating a project is not a part of it.
+    let is_in_project = !matches!(command, Command::ChangeProject { .. });
+    let own = token.project.as_ref().or_else(|| caller.projects().pop_first());
+    let project = named.or(own.filter(|_| is_in_project)).cloned();
+    KeyOwner { caller: caller.name().to_owned(), project }
+}
+
+/// The project in which a command starts or changes something, if it names one.
+fn project_of(command: &Command) -> Option<&ProjectName> {
+    match command {
+        Command::SubmitJob { spec, .. } | Command::ResizeJob { spec, .. } => Some(&spec.project),
+        Command::StopJob { job, .. }
+        | Command::ScaleJob { job, .. }
+        | Command::RollbackJob { job, .. }
+        | Command::RestartJob { job } => Some(&job.project),
+        Command::PutVariable { project, .. } | Command::DeleteVariable { project, .. } => {
+            Some(project)
+        }
+        Command::ChangeVariable(change) => change.key.0.project(),
+        Command::ChangeScaling(change) => Some(&change.job.project),
+        Command::ChangeSource(change) => Some(&change.id.project),
+        Command::ChangeRuns(change) => change.project(),
+        Command::ChangeAlerts(change) => match &**change {
+            AlertChange::Put(file) => file.project.as_ref(),
+            AlertChange::Remove((project, _)) | AlertChange::Switch(project, ..) => {
+                project.as_ref()
+            }
+            _ => None,
+        },
+        Command::ChangeNotifications(change) => match &**change {
+            NotificationChange::PutSilence(silence, _) => silence.project.as_ref(),
+            _ => None,
+        },
+        Command::ChangeTopics(change) => match &**change {
+            TopicChange::Put { topic, .. } | TopicChange::Grant { topic, .. } => {
+                Some(&topic.project)
+            }
+            TopicChange::Subscribe { subscription, .. } => Some(&subscription.project),
+            _ => None,
+        },
+        _ => None,
+    }
+}
