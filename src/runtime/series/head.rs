@@ -2,19 +2,21 @@
 //! crash.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
+use orch_model::share::SharedLimit;
 use serde_bytes::ByteBuf;
 
 use super::batch::{SampleBatch, SampleGroup};
 use super::block::{Block, BlockSpan, BlockWriter};
+use super::budget::QueryBudget;
 use super::column::Column;
 use super::labels::{self, Labels};
-use super::names::{INSTANCE, is_detail};
+use super::names::{INSTANCE, PROJECT, is_detail};
 use super::points::Points;
 use super::select::SeriesSelection;
 use crate::limits::{SERIES_BATCH_BYTES_MAX, SERIES_DETAILS_MAX, SERIES_OPEN_MAX};
@@ -42,28 +44,73 @@ pub(crate) struct HeadBlock {
 /// can't displace the series that `orch top`, the map and tasks' own metrics need.
 #[derive(Debug, Default)]
 pub(crate) struct SeriesLimits {
-    /// In the order of [`Self::KINDS`]; above the limit once a series was refused.
-    counts: [usize; 2],
+    /// In the order of [`Self::KINDS`].
+    counts: [SeriesCounts; 2],
+}
+
+/// The projects with series in this hour have a share each. Hosts count as one without a name.
+#[derive(Debug, Default)]
+struct SeriesCounts {
+    all: usize,
+    projects: BTreeMap<String, u64>,
+    /// The projects of which a series was dropped.
+    refused: BTreeSet<String>,
 }
 
 impl SeriesLimits {
     const KINDS: [(usize, &'static str); 2] =
         [(SERIES_OPEN_MAX, "series"), (SERIES_DETAILS_MAX, "detailed series of hosts and tasks")];
 
-    /// Whether a new series is kept.
-    fn admit(&mut self, name: &str) -> bool {
-        let kind = usize::from(is_detail(name));
-        self.counts[kind] = self.counts[kind].saturating_add(1);
-        self.counts[kind] <= Self::KINDS[kind].0
+    fn limit(&self, kind: usize) -> SharedLimit {
+        let counts = &self.counts[kind];
+        SharedLimit::above(Self::KINDS[kind].0, counts.all, counts.projects.len())
     }
 
-    /// Why series of this name, or of any, may be missing.
-    pub(crate) fn exceeded(&self, name: Option<&str>) -> Option<String> {
-        let kind = (0..Self::KINDS.len()).find(|&kind| {
-            self.counts[kind] > Self::KINDS[kind].0
-                && name.is_none_or(|name| usize::from(is_detail(name)) == kind)
+    /// Whether a new series is kept.
+    fn admit(&mut self, name: &str, project: &str) -> bool {
+        let kind = usize::from(is_detail(name));
+        let (limit, counts) = (self.limit(kind), &mut self.counts[kind]);
+        let own = counts.projects.entry(project.to_owned()).or_default();
+        if limit.free(*own) == 0 {
+            counts.refused.insert(project.to_owned());
+            return false;
+        }
+        *own += 1;
+        counts.all += 1;
+        true
+    }
+
+    /// Each limit, with the project that has the most series.
+    pub(crate) fn uses(&self) -> impl Iterator<Item = (SharedLimit, &String)> {
+        self.counts.iter().enumerate().filter_map(|(kind, counts)| {
+            Some((self.limit(kind), counts.projects.iter().max_by_key(|(_, own)| **own)?.0))
+        })
+    }
+
+    /// The projects of which series were dropped.
+    pub(crate) fn dropped(&self) -> DroppedSeries {
+        DroppedSeries(self.counts.each_ref().map(|counts| counts.refused.clone()))
+    }
+}
+
+/// Projects, for each kind of series.
+pub(crate) struct DroppedSeries([BTreeSet<String>; 2]);
+
+impl DroppedSeries {
+    /// Why series of a selection, or any, may be missing.
+    pub(crate) fn gap(
+        &self,
+        selection: Option<&SeriesSelection>,
+        budget: &QueryBudget,
+    ) -> Option<String> {
+        let name = selection.and_then(SeriesSelection::name);
+        let is_selected =
+            |project: &String| selection.is_none_or(|one| one.allows(PROJECT, project, budget));
+        let kind = (0..self.0.len()).find(|&kind| {
+            name.is_none_or(|name| usize::from(is_detail(name)) == kind)
+                && self.0[kind].iter().any(is_selected)
         })?;
-        let (max, what) = Self::KINDS[kind];
+        let (max, what) = SeriesLimits::KINDS[kind];
         Some(format!(
             "a server got more than {max} {what} in an hour, and drops new ones; add servers"
         ))
@@ -149,9 +196,11 @@ impl HeadBlock {
             labels.extend(all.map(|(name, value)| (name.as_str(), value.as_str())));
             self.text.clear();
             labels::write(&mut self.text, &sample.name, &mut labels);
+            let project =
+                || labels.iter().find(|(name, _)| *name == PROJECT).map_or("", |one| one.1);
             let column = match self.series.get_mut(self.text.as_str()) {
                 Some(column) => column,
-                None if !self.limits.admit(&sample.name) => continue,
+                None if !self.limits.admit(&sample.name, project()) => continue,
                 None => self.series.entry(Labels::from_text(&self.text)).or_default(),
             };
             self.sample_count += u64::from(column.push(slot, sample.value));
@@ -230,15 +279,52 @@ fn read_record(log: &mut impl io::Read, bytes: &mut Vec<u8>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Matcher;
+
+    /// One series below each limit, all of the project `big`.
+    fn nearly_full() -> SeriesLimits {
+        let counts = SeriesLimits::KINDS.map(|(max, _)| SeriesCounts {
+            all: max - 1,
+            projects: [("big".to_owned(), max as u64 - 1)].into(),
+            refused: BTreeSet::new(),
+        });
+        SeriesLimits { counts }
+    }
+
+    fn gap(limits: &SeriesLimits, matcher: Matcher) -> Option<String> {
+        let selection =
+            SeriesSelection { matchers: vec![matcher], from: 0, to: 0, labels_only: false };
+        limits.dropped().gap(Some(&selection), &QueryBudget::default())
+    }
 
     #[test]
     fn details_beyond_their_limit_are_reported_and_displace_nothing() {
         let (detail, basic) = ("node_cpu_seconds_total", "container_cpu_usage_seconds_total");
-        let mut limits = SeriesLimits { counts: [SERIES_OPEN_MAX - 1, SERIES_DETAILS_MAX - 1] };
-        assert!(limits.admit(detail) && limits.exceeded(None).is_none());
-        assert!(!limits.admit(detail) && limits.admit(basic));
-        assert!(limits.exceeded(Some(detail)).unwrap().contains("detailed series"));
-        assert!(limits.exceeded(None).is_some() && limits.exceeded(Some(basic)).is_none());
-        assert!(!limits.admit("own_total") && limits.exceeded(Some(basic)).is_some());
+        let any = |limits: &SeriesLimits| limits.dropped().gap(None, &QueryBudget::default());
+        let mut limits = nearly_full();
+        assert!(limits.admit(detail, "big") && any(&limits).is_none());
+        assert!(!limits.admit(detail, "big") && limits.admit(basic, "big"));
+        assert!(gap(&limits, Matcher::named(detail)).unwrap().contains("detailed series"));
+        assert!(any(&limits).is_some() && gap(&limits, Matcher::named(basic)).is_none());
+        assert!(!limits.admit("own_total", "big") && gap(&limits, Matcher::named(basic)).is_some());
+    }
+
+    #[test]
+    fn a_project_at_the_limit_leaves_others_their_series_without_gaps() {
+        let dir = tempfile::tempdir().unwrap();
+        let span = BlockSpan { start: 0, every: crate::GRID_MS, places: 240 };
+        let mut head = HeadBlock {
+            limits: nearly_full(),
+            ..HeadBlock::open(&dir.path().join("log"), span, 0)
+        };
+        for (project, series, has_gap) in [("big", 1, true), ("small", 3, false), ("", 5, false)] {
+            let mut group = SampleGroup::new([(PROJECT, project.to_owned())]);
+            group.add("a", 1.0);
+            group.add("b", 1.0);
+            head.add_group(0, "n1", &group);
+            let gap = gap(&head.limits, Matcher::is(PROJECT, project));
+            assert_eq!((head.series.len(), gap.is_some()), (series, has_gap), "{project}");
+        }
+        assert_eq!(head.limits.uses().next().unwrap().1, "big");
     }
 }

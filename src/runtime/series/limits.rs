@@ -9,9 +9,10 @@ pub const SERIES_AHEAD_MS: i64 = 60_000;
 /// How old measurements may be that a server takes, in milliseconds: as long agents keep what they
 /// can't send, and some minutes to send it.
 pub const SERIES_LATE_MS: i64 = 2 * 60 * 60 * 1000 + 10 * 60 * 1000;
-/// Series of one hour that a server keeps.
+/// Series of one hour that a server keeps; a quarter more is kept for shares.
 pub const SERIES_OPEN_MAX: usize = 2_000_000;
-/// Detailed series of hosts and tasks that a server keeps of one hour, beside the others.
+/// Detailed series of hosts and tasks that a server keeps of one hour, beside the others; a quarter
+/// more is kept for shares.
 pub const SERIES_DETAILS_MAX: usize = 2_000_000;
 /// Bytes of columns in one chunk of a file. Internal.
 pub const SERIES_CHUNK_BYTES: usize = 128 << 10;

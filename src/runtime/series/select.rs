@@ -40,6 +40,12 @@ impl SeriesSelection {
         self.matchers.iter().filter(|matcher| matcher.label == label).cloned().collect()
     }
 
+    /// Whether a series with this value of a label may pass.
+    pub(crate) fn allows(&self, label: &str, value: &str, budget: &QueryBudget) -> bool {
+        let mut own = self.matchers.iter().filter(|matcher| matcher.label == label);
+        own.all(|matcher| matcher.matches_value(value, budget) != Ok(false))
+    }
+
     /// Whether a series passes all matchers.
     ///
     /// # Errors

@@ -55,6 +55,18 @@ impl SeriesSet {
         self
     }
 
+    /// Removes the samples up to a time, the rollups that may have some, and series without others.
+    pub fn remove_until(&mut self, at: i64) {
+        self.series.retain(|_, points| {
+            let is_old = |index: &usize| points.at[*index] - points.resolution(*index) <= at;
+            let count = (0..points.len()).take_while(is_old).count();
+            points.at.drain(..count);
+            points.value.drain(..count);
+            points.rollups.drain(..count.min(points.rollups.len()));
+            !points.is_empty()
+        });
+    }
+
     /// Bytes of memory.
     pub fn bytes(&self) -> usize {
         let each = self.series.iter();

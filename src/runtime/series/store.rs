@@ -6,6 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use orch_model::share::SharedLimit;
+
 use super::GRID_MS;
 use super::batch::SampleBatch;
 use super::block::{Block, BlockSpan};
@@ -202,7 +204,21 @@ impl SeriesStore {
 
     /// Why series of the current hour are dropped, if any are.
     pub fn overflow(&self) -> Option<String> {
-        self.heads().open.values().next_back()?.limits.exceeded(None)
+        self.heads().open.values().next_back()?.limits.dropped().gap(None, &QueryBudget::default())
+    }
+
+    /// The fullest limit of the open hours, with the project that has the most series; empty: hosts.
+    pub fn fullest_limit(&self) -> Option<(SharedLimit, String)> {
+        let heads = self.heads();
+        let fullest =
+            heads.all().flat_map(|head| head.limits.uses()).max_by_key(|(one, _)| one.used);
+        fullest.map(|(limit, project)| (limit, project.clone()))
+    }
+
+    /// The time from which a selection reads no file that has samples up to `at`.
+    pub fn first_time_apart_from(at: i64) -> i64 {
+        let [.., coarsest] = &TIERS;
+        coarsest.span(at).end() + 2 * coarsest.resolution
     }
 
     pub fn size(&self) -> StoreSize {
@@ -282,8 +298,8 @@ impl SeriesStore {
         found: &mut SeriesSet,
         budget: &QueryBudget,
     ) -> Result<(), BudgetError> {
-        let exceeded = |head: &HeadBlock| head.limits.exceeded(selection.name());
-        found.gaps.extend(self.heads().by_log(log).and_then(exceeded));
+        let dropped = self.heads().by_log(log).map(|head| head.limits.dropped());
+        found.gaps.extend(dropped.and_then(|dropped| dropped.gap(Some(selection), budget)));
         let mut last = None;
         loop {
             let next =

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::{Stream, StreamExt as _};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -32,8 +33,9 @@ use crate::limits::{
     API_READ_TIMEOUT_MS, RPC_MESSAGE_BYTES_MAX, SERIES_ALLOCATIONS_MAX, SERIES_MESSAGE_BYTES,
     SERIES_PEER_READS_MAX,
 };
-use crate::model::name::ServerName;
+use crate::model::name::{ProjectName, ServerName};
 use crate::model::server::Server;
+use crate::model::share::SharedLimit;
 use crate::net::MemberClient;
 use crate::observe::metrics::Metrics;
 use crate::queries::MetricsReader;
@@ -64,6 +66,7 @@ struct Shared {
     memory: QueryMemory,
     /// Apart from this server's own queries, which wait for such reads at other servers.
     peer_reads: WorkQueue,
+    fullest_limit: watch::Sender<Option<(SharedLimit, String)>>,
 }
 
 /// Milliseconds since 1970, as series have them.
@@ -94,8 +97,9 @@ impl MetricsStore {
         supervisor: &Supervisor,
     ) -> (Self, HistoryServer<Self>) {
         let peer_reads = WorkQueue::new(consensus.env().offload, SERIES_PEER_READS_MAX);
-        let memory = QueryMemory::default();
-        let this = Self(Arc::new(Shared { consensus, store, metrics, memory, peer_reads }));
+        let (memory, fullest_limit) = (QueryMemory::default(), watch::Sender::new(None));
+        let this =
+            Self(Arc::new(Shared { consensus, store, metrics, memory, peer_reads, fullest_limit }));
         if this.0.store.is_some() {
             supervisor.spawn(StateSampler(this.clone()));
         }
@@ -108,6 +112,11 @@ impl MetricsStore {
     /// Whether this server keeps measurements.
     pub fn is_enabled(&self) -> bool {
         self.0.store.is_some()
+    }
+
+    /// [`SeriesStore::fullest_limit`] of this server at the last point of the grid.
+    pub(crate) fn fullest_limit(&self) -> Option<(SharedLimit, String)> {
+        self.0.fullest_limit.borrow().clone()
     }
 
     /// At each point of the grid, records series derived from the state, and runs the store's
@@ -142,9 +151,10 @@ impl MetricsStore {
                     }
                 }
                 store.tick(i64::try_from(clock.now().0).unwrap_or_default());
-                (store.size(), store.overflow())
+                (store.size(), store.overflow(), store.fullest_limit())
             });
-            if let Ok((size, overflow)) = kept.await {
+            if let Ok((size, overflow, fullest)) = kept.await {
+                self.0.fullest_limit.send_replace(fullest);
                 match &overflow {
                     Some(why) => {
                         if !was_full {
@@ -259,6 +269,14 @@ impl SeriesReader {
     /// Gives the next query a budget of its own. Servers that did not respond stay skipped.
     pub(crate) fn renew_budget(&mut self, cancellation: Cancellation) {
         self.budget = QueryBudget::new(&self.history.0.memory, cancellation);
+    }
+
+    /// The time up to which series with a project's name are those of a deleted one.
+    pub(crate) fn earlier_project_end(&self, project: &ProjectName) -> Option<i64> {
+        let consensus = &self.history.0.consensus;
+        let end = consensus.views().borrow().state.earlier_project_end(project)?;
+        // Series have the time of the clock, and a rule's last result is stored a point later.
+        Some(millis(consensus) + end.at.ahead_of(consensus.state_time()) + GRID_MS)
     }
 
     /// The budget of the request.

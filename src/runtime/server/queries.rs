@@ -7,7 +7,7 @@ use crate::model::name::ProjectName;
 use crate::series::names::PROJECT;
 use crate::series::promql::{Query, QueryData, QueryError, QueryResult, QuerySteps};
 use crate::series::{
-    BudgetError, Labels, Matcher, QueryBudget, SeriesError, SeriesSelection, SeriesSet,
+    BudgetError, Labels, Matcher, QueryBudget, SeriesError, SeriesSelection, SeriesSet, SeriesStore,
 };
 
 /// Why a query failed.
@@ -66,14 +66,21 @@ impl MetricsReader {
         &mut self,
         selection: SeriesSelection,
     ) -> Result<SeriesSet, MetricsQueryError> {
-        let mut found = match &self.projects {
+        let mut found = match self.projects.clone() {
             None => self.series.select(selection).await?,
-            Some(projects) => {
+            Some(mut projects) => {
+                let (mut all, before) = (SeriesSet::default(), self.budget().used());
+                for project in projects.clone() {
+                    if let Some(end) = self.series.earlier_project_end(&project) {
+                        all.add(self.select_after(selection.clone(), &project, end).await?)?;
+                        self.budget().settle(before + all.bytes())?;
+                        projects.remove(&project);
+                    }
+                }
                 let each = match projects.first().filter(|_| projects.len() == 1) {
                     Some(only) => Ok(vec![Matcher::is(PROJECT, only.as_str())]),
                     None => Matcher::each_of(PROJECT, projects.iter().map(ProjectName::as_str)),
                 };
-                let (mut all, before) = (SeriesSet::default(), self.budget().used());
                 for matcher in each.map_err(|error| QueryError::Invalid(error.to_string()))? {
                     let mut limited = selection.clone();
                     limited.matchers.insert(0, matcher);
@@ -86,6 +93,32 @@ impl MetricsReader {
         self.gaps.append(&mut found.gaps);
         self.gaps.sort();
         self.gaps.dedup();
+        Ok(found)
+    }
+
+    /// The series of one project, without what a deleted one of its name has left up to `end`.
+    async fn select_after(
+        &mut self,
+        mut selection: SeriesSelection,
+        project: &ProjectName,
+        end: i64,
+    ) -> Result<SeriesSet, SeriesError> {
+        selection.matchers.insert(0, Matcher::is(PROJECT, project.as_str()));
+        // Files have labels for their whole time, so only samples show whose series they are.
+        let apart =
+            if selection.labels_only { SeriesStore::first_time_apart_from(end) } else { i64::MAX };
+        let (from, to) = (selection.from.max(end), selection.to.min(apart));
+        let mut found = SeriesSet::default();
+        if from < to {
+            let samples = SeriesSelection { from, to, labels_only: false, ..selection.clone() };
+            found = self.series.select(samples).await?;
+            found.remove_until(end);
+        }
+        if apart < selection.to {
+            found.add(
+                self.series.select(SeriesSelection { from: from.max(apart), ..selection }).await?,
+            )?;
+        }
         Ok(found)
     }
 

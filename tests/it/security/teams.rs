@@ -172,3 +172,33 @@ fn forward_authentication_by_another_project_s_job_needs_it_to_be_shared() {
     orch("project status blog").ok().says(&["bank/sso"]);
     assert_ne!(orch("project unshare bank --job sso --with blog").says(&["blog/web"]).code, 0);
 }
+
+#[test]
+fn teams_have_their_own_keys_and_no_history_of_a_deleted_project() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    crate::marathon::server(&mut cluster, "s1", &[]);
+    cluster.stop("s1");
+    let at = measure(&cluster);
+    cluster.start_member("s1");
+    let developer = |project: &str, variable: &str| {
+        let token = json!({ "name": project, "project": project, "role": "developer", "allow": ["read:metrics"] });
+        let http = super::with_token(&cluster, "s1", &token);
+        let path = format!("/v1/variables/{variable}?project={project}");
+        http.send("PUT", &path, &[("idempotency-key", "create-1")], "1".into()).unwrap().ok();
+        http
+    };
+    let sees_history = |http: &Http| {
+        let series =
+            format!("/prometheus/api/v1/series?match[]=load&start={}&end={}", at - 60, at + 600);
+        let query = format!("/prometheus/api/v1/query?query=load&time={at}");
+        [&*series, &query, "/v1/events?follow=false"]
+            .map(|path| http.get(path).ok().text().contains("of_shop"))
+    };
+    assert_eq!(sees_history(&developer("shop", "of_shop")), [true; 3]);
+    developer("blog", "a");
+    cluster.orch(&["project", "delete", "shop", "--cascade"]).ok();
+    let new = developer("shop", "of_the_new_one");
+    assert_eq!([&new, &cluster.http("s1")].map(sees_history), [[false; 3], [true; 3]]);
+    assert!(new.get("/v1/events?follow=false").ok().text().contains("of_the_new_one"));
+}

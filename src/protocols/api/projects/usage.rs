@@ -62,7 +62,9 @@ pub(crate) async fn read_project_usage(
     let state = context.newest().await?.state;
     let (history, only) = (history(&context)?, format!("{{{PROJECT}=\"{name}\"}}"));
     let length = until.since(since).0.max(1);
+    let projects = Some([name.clone()].into());
     let measured = report(&context, "the usage report", |mut reader| async move {
+        reader.projects = projects;
         let (mut jobs, mut total) = (BTreeMap::new(), Hours::default());
         for (function, metric, factor, field) in COMPONENTS {
             let text = format!("sum by ({JOB}) ({function}({metric}{only}[{length}ms]))");

@@ -11,6 +11,7 @@ mod condition;
 mod evaluator;
 mod jobs;
 mod measured;
+mod shares;
 mod topics;
 #[cfg(test)]
 mod tests;
@@ -235,6 +236,12 @@ pub const RULES: &[BuiltinRule] = {
             "a source can't read its repository, apply its commit or prune, its work has failed, or it was revoked",
         ),
         warning("QuotaReached", 60, State(cluster::reached_quotas), "a project's quota is used up"),
+        warning(
+            "SharedLimitFillingUp",
+            0,
+            State(shares::filling_up),
+            "a limit of the whole cluster is close to holding projects to their shares",
+        ),
         page(
             "DiskFillingUp",
             120,

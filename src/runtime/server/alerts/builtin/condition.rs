@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::model::alert::LabelSet;
 use crate::model::name::{JobId, ProjectName};
+use crate::model::share::SharedLimit;
 use crate::model::time::Timestamp;
 use crate::series::names::{JOB, PROJECT};
 use crate::state::{Job, State};
@@ -70,12 +71,14 @@ pub(super) struct RuleInput {
     pub(super) now: Timestamp,
     /// The rule's firing alerts, by job and labels.
     pub(super) firing: Vec<Condition>,
+    /// The leader's limit of series, with the project that has the most; none: not measured.
+    pub(super) series: Option<(SharedLimit, String)>,
 }
 
 impl RuleInput {
     pub(super) fn new(state: Arc<State>, now: Timestamp, mut firing: Vec<Condition>) -> Self {
         firing.sort_unstable_by(|a, b| (a.job(), &a.labels).cmp(&(b.job(), &b.labels)));
-        Self { state, now, firing }
+        Self { state, now, firing, series: None }
     }
 
     pub(super) fn is_firing(&self, condition: &Condition) -> bool {

@@ -110,7 +110,8 @@ impl BuiltinEvaluator {
         let cache = self.caches.entry(rule.name).or_default();
         cache.poll();
         if cache.is_due() {
-            let input = RuleInput::new(state.clone(), now, stored(state, rule, true));
+            let mut input = RuleInput::new(state.clone(), now, stored(state, rule, true));
+            input.series = self.sources.metrics.as_ref().and_then(MetricsStore::fullest_limit);
             match rule.source {
                 RuleSource::State(check) => {
                     let is_cheap = cache.cost < INLINE_COST && is_small(state);

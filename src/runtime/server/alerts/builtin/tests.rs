@@ -5,6 +5,7 @@ mod budgets;
 mod cluster;
 mod jobs;
 mod measured;
+mod shares;
 mod topics;
 
 use std::collections::BTreeMap;
