@@ -10,6 +10,7 @@ use crate::env::egress::{
     EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback,
 };
 use crate::limits::SCAN_ANSWER_BYTES_MAX;
+use crate::model::name::ProjectName;
 use crate::model::policy::{ImageScanner, ScanVerdict};
 use crate::model::validate::image_problem;
 use crate::outbox::{self, Outbox};
@@ -50,6 +51,10 @@ impl Outbox for ScanCalls {
         let rules = state.rules();
         let scans = rules.pending_scans().iter();
         scans.filter_map(|scan| Some((scan, rules.get(&scan.0)?.scanner.clone()?)))
+    }
+
+    fn project(((project, _), _): &Scan) -> Option<&ProjectName> {
+        project.as_ref()
     }
 
     fn subject((_, image): &Scan) -> String {

@@ -19,7 +19,7 @@ use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::access::Digest;
 use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ResolveOptions};
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
-use crate::model::name::{AllocId, NodeName};
+use crate::model::name::{AllocId, NodeName, ProjectName};
 use crate::model::run::RunId;
 use crate::model::workflow::CacheMiss;
 use crate::observe::metrics::Metrics;
@@ -62,6 +62,10 @@ impl Outbox for CacheLookups {
 
     fn pending(state: &State) -> impl Iterator<Item = (&(RunId, u16), ())> {
         state.cache_lookups().map(|step| (step, ()))
+    }
+
+    fn project((run, _): &(RunId, u16)) -> Option<&ProjectName> {
+        Some(&run.job.project)
     }
 
     fn subject(step: &(RunId, u16)) -> String {

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::env::egress::EgressError;
 use crate::env::retry::Backoff;
+use crate::model::name::ProjectName;
 use crate::model::run::RunId;
 use crate::model::secret::SecretId;
 use crate::model::workflow::WebhookTarget;
@@ -56,6 +57,10 @@ impl Outbox for WebhookCalls {
 
     fn pending(state: &State) -> impl Iterator<Item = (&RunId, Arc<Run>)> {
         state.runs().unnotified().map(|run| (&run.id, run.clone()))
+    }
+
+    fn project(id: &RunId) -> Option<&ProjectName> {
+        Some(&id.job.project)
     }
 
     fn subject(id: &RunId) -> String {
