@@ -177,6 +177,7 @@ pub(super) const TRIGGER: &[Key] = &[
     key("missed", "runs for times at which no server was up: one, none or all [default: one]"),
     key("event", "what happens to job: completed, failed or deployed"),
     key("job", "event: the job of the project"),
+    key("all_of", "instead of job: a list of jobs, each of which has completed since the last run"),
     key(
         "variable",
         "the path of a variable that is written: of the job, its project or the cluster",

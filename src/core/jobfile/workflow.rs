@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::job::LONGEST_WINDOW;
 use crate::keys;
-use crate::limits::{PAUSE_AFTER_MAX, RUN_VALUES_MAX, TRIGGERS_MAX};
+use crate::limits::{PAUSE_AFTER_MAX, RUN_VALUES_MAX, TRIGGER_JOBS_MAX, TRIGGERS_MAX};
 use crate::model::expression::{LongNumbers, Value, text};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobName, ProjectName};
@@ -246,6 +246,12 @@ fn triggers(
         {
             item.invalid(report, "would start a second run for each commit; remove it");
         }
+        if new.is_all_of() && triggers.iter().any(Trigger::is_all_of) {
+            item.invalid(
+                report,
+                "is a second trigger with all_of, but a job can have one; remove it",
+            );
+        }
         triggers.push(new);
     }
     triggers
@@ -273,26 +279,15 @@ fn trigger(
             item.invalid(report, "applies to schedules only; remove it, or set cron or every");
         }
     }
-    if let Some(item) = fields.get("job").filter(|_| fields.get("event").is_none()) {
-        item.invalid(report, "applies to event only; remove it, or set event");
+    for key in ["job", "all_of"] {
+        if let Some(item) = fields.get(key).filter(|_| fields.get("event").is_none()) {
+            item.invalid(report, "applies to event only; remove it, or set event");
+        }
     }
     let on = if is_schedule {
         TriggerEvent::Schedule(schedule::read(&fields, report)?)
     } else if let Some(item) = fields.get("event") {
-        let event = read_enum(&item, &JobEvent::NAMES, report);
-        let Some(job) = fields.get("job") else {
-            fields.missing(report, "job", "set the job of the project to which it happens");
-            return None;
-        };
-        let name: JobName = job.parsed(report, "the name of a job")?;
-        let starts = workflow
-            .steps
-            .iter()
-            .any(|step| matches!(&step.action, StepAction::Job(step) if step.job == name));
-        if name == *context.name || starts {
-            job.invalid(report, "would start it again and again: it starts that job itself");
-        }
-        TriggerEvent::Job { job: name, event: event? }
+        job_event(&item, &fields, workflow, context, report)?
     } else if let Some(item) = fields.get("topic") {
         TriggerEvent::Topic(crate::topics::topic(&item, report)?)
     } else if let Some(item) = fields.get("push") {
@@ -344,6 +339,46 @@ fn trigger(
     let pause_after =
         fields.get("pause_after").and_then(|item| item.number_u32(report, 1..=PAUSE_AFTER_MAX));
     Some(Trigger { on, inputs, overlap: overlap.unwrap_or_default(), pause_after })
+}
+
+/// Reads `event` with its `job` or `all_of`.
+fn job_event(
+    item: &Item<'_>,
+    fields: &Fields<'_>,
+    workflow: &Workflow,
+    context: &JobContext<'_>,
+    report: &mut Diagnostics,
+) -> Option<TriggerEvent> {
+    let event = read_enum(item, &JobEvent::NAMES, report);
+    let read_name = |job: &Item<'_>, report: &mut Diagnostics| {
+        let name: JobName = job.parsed(report, "the name of a job")?;
+        let starts = workflow
+            .steps
+            .iter()
+            .any(|step| matches!(&step.action, StepAction::Job(step) if step.job == name));
+        if name == *context.name || starts {
+            job.invalid(report, "would start it again and again: it starts that job itself");
+        }
+        Some(name)
+    };
+    let Some(all) = fields.get("all_of") else {
+        let Some(job) = fields.get("job") else {
+            fields.missing(report, "job", "set the job of the project to which it happens");
+            return None;
+        };
+        return Some(TriggerEvent::Job { job: read_name(&job, report)?, event: event? });
+    };
+    if let Some(job) = fields.get("job") {
+        job.invalid(report, "is not possible with all_of; add the job there");
+    }
+    if event? != JobEvent::Completed {
+        all.invalid(report, "applies to event: completed only; use job");
+    }
+    let jobs = all.list(report, TRIGGER_JOBS_MAX, "a list of jobs")?;
+    if jobs.is_empty() {
+        all.invalid(report, "is empty; name the jobs to wait for");
+    }
+    Some(TriggerEvent::AllOf(jobs.iter().filter_map(|job| read_name(job, report)).collect()))
 }
 
 /// Checks the expressions of a trigger, which can only read what has happened.

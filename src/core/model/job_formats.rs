@@ -67,6 +67,7 @@ impl JobSpec {
     /// Whether a server of release 0.3.0 would drop a part of it.
     pub fn needs_format_4(&self) -> bool {
         self.endpoint_mode.is_some()
+            || self.workflow.iter().flat_map(|own| &own.triggers).any(|one| one.is_all_of())
             || self.expose.values().any(|exposed| exposed.rules.needs_format_4())
             || self.all_tasks().any(|task| {
                 task.options.default_working_dir.is_some()

@@ -51,6 +51,7 @@ pub const THIRD: u32 = 3;
 /// Releases of sources with their runs and deployed values, syncs that wait, and revoked makers.
 /// Shares of the cluster's limits, owners of idempotency keys, records of deleted projects, and
 /// snapshots with each alert once.
+/// Triggers with `all_of`.
 /// Jobs that are shared for `auth.forward`; `default_working_dir`; exact long numbers; kinds of
 /// agents' reports, and reasons of refusals; records of volumes, and their keys; records of proxies;
 /// faults of nodes; canaries that grow with their share, and checks that fail while paused;

@@ -11,8 +11,7 @@ use crate::model::source::SourceId;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::budget::COST;
 use crate::model::workflow::{
-    Gate, GateCondition, JobEvent, JobStep, RequiredOutcome, StepAction, TimeoutAction,
-    TriggerEvent, Workflow,
+    Gate, GateCondition, JobEvent, JobStep, RequiredOutcome, StepAction, TimeoutAction, Workflow,
 };
 use crate::query::prices::prices;
 use crate::state::State;
@@ -161,10 +160,8 @@ fn skipped_approvals(workflow: &Workflow, find: JobLookup<'_>) -> Vec<String> {
         let (path, step) = (workflow.path_of(step), &step.name);
         found.push(format!("{path}needs: {step} also runs if {job} skips an approval {why}"));
     }
-    for trigger in &workflow.triggers {
-        if let TriggerEvent::Job { job, event: JobEvent::Completed } = &trigger.on
-            && ApprovalSkips::of(job, 0, find, &mut known).by_timeout
-        {
+    for (job, event) in workflow.triggers.iter().flat_map(|trigger| trigger.on.job_events()) {
+        if event == JobEvent::Completed && ApprovalSkips::of(job, 0, find, &mut known).by_timeout {
             found.push(format!(
                 "trigger.event: {job} also completes if it skips an approval after its timeout; \
                  use else: fail in that gate to require it"
@@ -195,10 +192,13 @@ fn missing_output(workflow: &Workflow, find: JobLookup<'_>) -> Option<String> {
 }
 
 fn of_triggers<'f>(workflow: &'f Workflow, find: JobLookup<'f>) -> impl Iterator<Item = String> {
-    workflow.triggers.iter().filter_map(move |trigger| {
-        let TriggerEvent::Job { job, event } = &trigger.on else { return None };
+    let events = workflow.triggers.iter().flat_map(|trigger| {
+        trigger.on.job_events().into_iter().map(move |(job, event)| (trigger, job, event))
+    });
+    events.filter_map(move |(trigger, job, event)| {
         let Some(kind) = find(job).map(|job| job.kind) else {
-            return Some(format!("trigger.job: there is no job {job} yet; check its name"));
+            let key = if trigger.is_all_of() { "all_of" } else { "job" };
+            return Some(format!("trigger.{key}: there is no job {job} yet; check its name"));
         };
         let is_deployed = matches!(kind, JobKind::Service { .. } | JobKind::System);
         let other = match event {

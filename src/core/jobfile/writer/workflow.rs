@@ -21,7 +21,7 @@ pub(crate) fn add(file: &mut Map<String, Value>, spec: &JobSpec, workflow: &Work
     put_unless_empty(file, "concurrency", json!(workflow.concurrency));
     let triggers: Vec<Value> = workflow.triggers.iter().map(trigger).collect();
     match triggers.as_slice() {
-        [] => {}
+        [] if !workflow.plain => {}
         [only] => put(file, "trigger", only.clone()),
         all => put(file, "trigger", json!(all)),
     }
@@ -84,6 +84,10 @@ fn trigger(trigger: &Trigger) -> Value {
         TriggerEvent::Job { job, event } => {
             put(&mut map, "event", json!(event.as_str()));
             put(&mut map, "job", json!(job.as_str()));
+        }
+        TriggerEvent::AllOf(jobs) => {
+            put(&mut map, "event", json!(trigger.on.kind()));
+            put(&mut map, "all_of", json!(jobs));
         }
         TriggerEvent::Variable(path) => put(&mut map, "variable", json!(path.as_str())),
         TriggerEvent::Push(source) => put(&mut map, "push", json!(source.as_str())),

@@ -1,6 +1,6 @@
 //! The triggers of a workflow, and the handling of overlapping runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,11 @@ pub struct Trigger {
 }
 
 impl Trigger {
+    /// Whether it waits for all of several jobs.
+    pub fn is_all_of(&self) -> bool {
+        matches!(self.on, TriggerEvent::AllOf(_))
+    }
+
     /// Whether its inputs read a field of `trigger` without testing it with `has`.
     pub fn reads(&self, field: &str) -> bool {
         let (wanted, mut reads) = (["trigger", field], false);
@@ -63,14 +68,26 @@ pub enum TriggerEvent {
     Push(SourceName),
     /// A topic has a message.
     Topic(TopicRef),
+    /// Each of these jobs of the project has completed since the last run was created.
+    AllOf(BTreeSet<JobName>),
 }
 
 impl TriggerEvent {
+    /// The events of jobs that it waits for.
+    pub fn job_events(&self) -> Vec<(&JobName, JobEvent)> {
+        match self {
+            Self::Job { job, event } => vec![(job, *event)],
+            Self::AllOf(jobs) => jobs.iter().map(|job| (job, JobEvent::Completed)).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The value of `trigger.kind` in expressions.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Schedule(_) => "schedule",
             Self::Job { event, .. } => event.as_str(),
+            Self::AllOf(_) => JobEvent::Completed.as_str(),
             Self::Variable(_) => "variable",
             Self::Webhook => "webhook",
             Self::Push(_) => "push",
@@ -85,7 +102,7 @@ impl TriggerEvent {
             Self::Job { event: JobEvent::Deployed, .. } => {
                 &["kind", "job", "version", "time", "date"]
             }
-            Self::Job { .. } => &["kind", "job", "run", "version", "time", "date"],
+            Self::Job { .. } | Self::AllOf(_) => &["kind", "job", "run", "version", "time", "date"],
             Self::Variable(_) => &["kind", "path", "time", "date"],
             Self::Webhook => &["kind", "body", "time", "date"],
             Self::Topic(_) => &[

@@ -32,7 +32,7 @@ impl State {
     pub fn trigger_pause(&self, id: &JobId, trigger: &Trigger) -> Option<Reason> {
         let (max, failures) = (trigger.pause_after?, self.failures_in_a_row(id, &trigger.on));
         let kind = match trigger.on {
-            TriggerEvent::Job { .. } => "event",
+            TriggerEvent::Job { .. } | TriggerEvent::AllOf(_) => "event",
             _ => trigger.on.kind(),
         };
         (failures >= max).then(|| Reason::TriggerPaused { kind: kind.into(), failures })

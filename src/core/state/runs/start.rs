@@ -122,6 +122,7 @@ impl ApplyContext<'_> {
             && !self.state.runs.active_of(id).is_empty();
         self.state.runs.change_job(id, |of_job| {
             (of_job.last, of_job.refused, of_job.missed) = (run.id.number, None, None);
+            of_job.completed.clear();
         });
         let pairs: Vec<_> =
             run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();

@@ -1,6 +1,6 @@
 //! All runs, with indexes of ready cells, timers, concurrency groups and waiting parents.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -13,7 +13,7 @@ use super::run::{Cell, Run, StepState};
 use super::run_groups::RunQueue;
 use super::triggers::{HookSecret, NextScheduled, TriggerIndex, TriggerKey};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
@@ -71,6 +71,9 @@ pub struct WorkflowState {
     /// The topics in which its triggers may have a subscription.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<TopicId>,
+    /// The jobs in `all_of` of its trigger that have completed since its last run was created.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub completed: BTreeSet<JobName>,
 }
 
 /// All runs.
@@ -493,6 +496,7 @@ impl RunTable {
                 saved.last = saved.last.max(current.last);
                 saved.hook.clone_from(&current.hook);
                 saved.planned.clone_from(&current.planned);
+                saved.completed.clone_from(&current.completed);
             });
         }
     }
@@ -505,6 +509,7 @@ impl RunTable {
                 backfill: None,
                 refused: None,
                 missed: None,
+                completed: BTreeSet::new(),
                 ..(**known).clone()
             };
             self.jobs.insert(job.clone(), Arc::new(saved));

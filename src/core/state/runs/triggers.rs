@@ -11,7 +11,7 @@ use super::{Run, RunChange, RunVerb};
 use crate::model::access::Digest;
 use crate::model::expression::{LongNumbers, MeteredScope, Scope, Value, text};
 use crate::model::job::JobKind;
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
 use crate::model::schedule::RunTime;
@@ -133,11 +133,11 @@ fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
     let triggers = job.spec().workflow.iter().filter(|_| job.active()).flat_map(|w| &w.triggers);
     let sources = |(trigger, index): (&Trigger, u16)| {
         let sources = match &trigger.on {
-            TriggerEvent::Job { job, event } => {
-                vec![TriggerKey::Job(
-                    JobId { project: id.project.clone(), name: job.clone() },
-                    *event,
-                )]
+            TriggerEvent::Job { .. } | TriggerEvent::AllOf(_) => {
+                let source = |(job, event): (&JobName, JobEvent)| {
+                    TriggerKey::Job(JobId { project: id.project.clone(), name: job.clone() }, event)
+                };
+                trigger.on.job_events().into_iter().map(source).collect()
             }
             TriggerEvent::Variable(path) => {
                 let layers = Layer::Job(id.clone()).chain().into_iter();
@@ -477,6 +477,23 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Records an event for a trigger with `all_of`; returns whether a trigger waits for no other.
+    fn record_event(&mut self, id: &JobId, trigger: &Trigger, source: &TriggerKey) -> bool {
+        let (TriggerEvent::AllOf(jobs), TriggerKey::Job(job, _)) = (&trigger.on, source) else {
+            return true;
+        };
+        self.work.add(cost::ROW);
+        self.work.add_each(jobs.len(), cost::LOOKUP);
+        let mut is_last = false;
+        self.state.runs.change_job(id, |of_job| {
+            of_job.completed.insert(job.name.clone());
+            // An earlier version may have named others.
+            of_job.completed.retain(|name| jobs.contains(name));
+            is_last = of_job.completed.len() == jobs.len();
+        });
+        is_last
+    }
+
     /// Starts the runs of triggers that wait for something: of all, or of those that are left.
     pub(crate) fn fire(
         &mut self,
@@ -498,6 +515,7 @@ impl ApplyContext<'_> {
             let workflow = job.and_then(|job| job.spec().workflow.clone());
             if let Some(trigger) =
                 workflow.as_ref().and_then(|w| w.triggers.get(usize::from(*index)))
+                && change.record_event(id, trigger, source)
             {
                 change.start_triggered(id, trigger, details.clone(), depth);
             }

@@ -202,3 +202,44 @@ fn a_restored_project_has_its_pauses_and_webhooks() {
     restore(&mut played);
     assert_eq!(played.state.runs().workflow_state(&job).cloned(), saved);
 }
+
+#[test]
+fn all_of_waits_for_each_job_since_the_last_run() {
+    let steps = "steps: { it: { when: 'false', command: x } }";
+    let child = |jobs| format!("job: a\ntrigger: {{ event: completed, all_of: {jobs} }}\n{steps}");
+    let parents = ["b", "c", "d"].map(|name| format!("job: {name}\n{steps}\n---\n")).concat();
+    let mut played = Played::new(&(parents + &child("[b, c]")));
+    let check = |played: &mut Played, starts: &[(&str, usize)]| {
+        for (index, (job, runs)) in starts.iter().enumerate() {
+            played.start(job, &[]).unwrap();
+            assert_eq!(played.outcomes("a").len(), *runs, "{index} of {starts:?}");
+        }
+    };
+    check(&mut played, &[("b", 0), ("b", 0), ("d", 0), ("c", 1), ("c", 1), ("b", 2)]);
+    check(&mut played, &[("b", 2), ("a", 3), ("c", 3)]);
+    played.submit(&child("[b, d]"));
+    check(&mut played, &[("b", 3), ("d", 4)]);
+}
+
+#[test]
+fn all_of_is_checked_and_needs_format_4() {
+    use crate::jobfile::{Format, read, writer};
+    let job =
+        |trigger: &str| read(&format!("job: a\ncommand: x\ntrigger: {trigger}"), Format::Yaml);
+    let valid = "{ event: completed, all_of: [b, c] }";
+    for (trigger, is_new) in [(valid, true), ("[]", false)] {
+        let jobs = job(trigger).unwrap();
+        assert_eq!(jobs[0].needs_format_4(), is_new);
+        assert_eq!(read(&writer::redacted(&jobs[0]).to_string(), Format::Yaml), Ok(jobs));
+    }
+    for trigger in [
+        "{ event: failed, all_of: [b] }",
+        "{ event: completed, all_of: [] }",
+        "{ event: completed, all_of: [a, b] }",
+        "{ event: completed, all_of: [b], job: c }",
+        "{ every: 1h, all_of: [b] }",
+        &format!("[{valid}, {valid}]"),
+    ] {
+        assert!(job(trigger).is_err(), "{trigger}");
+    }
+}
