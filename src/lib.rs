@@ -10,6 +10,7 @@ pub mod limits {
     pub use orch_api::limits::*;
     pub use orch_audit::limits::*;
     pub use orch_auth::limits::*;
+    pub use orch_chronos_api::limits::*;
     pub use orch_cli::limits::*;
     pub use orch_config::limits::*;
     pub use orch_consensus::limits::*;
@@ -77,6 +78,7 @@ pub use orch_query as query;
 
 // Protocols: the ways into a cluster.
 pub use orch_api as api;
+pub use orch_chronos_api as chronos_api;
 pub use orch_marathon_api as marathon_api;
 pub use orch_mesos_api as mesos_api;
 pub use orch_nats as nats;

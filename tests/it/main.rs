@@ -15,6 +15,7 @@ mod architecture;
 mod bad_input;
 mod bench_schedule;
 mod bench_mesos;
+mod chronos;
 mod cluster_network;
 mod completion;
 mod compose;

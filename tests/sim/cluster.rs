@@ -149,6 +149,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
     ServerPart {
         api_addr,
         rpc_addr,
+        chronos: None,
         nats_addr: None,
         mesos: super::framework::is_enabled().then(|| orch::model::mesos::MesosConfig {
             addr: server_addr(number, MESOS),

@@ -15,6 +15,7 @@ pub mod anomaly;
 pub mod autoscale;
 pub mod certificate;
 pub mod checks;
+pub mod chronos;
 pub mod cluster_network;
 pub mod configuration;
 pub mod constraint;

@@ -3,18 +3,18 @@
 //! Chronos describes a job's task like Marathon, which also ran on Mesos, so `marathon` translates
 //! that part. The schedule is translated here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::iso8601;
 use super::marathon::{self, Finding, FindingCollector, Weight};
 use super::model::name::JobName;
 use super::translate::escape_expressions;
+use super::{definition, iso8601};
 
 /// Fields that only hold status, or that had no effect.
-const IGNORED_FIELDS: [&str; 9] = [
+pub(super) const IGNORED_FIELDS: [&str; 9] = [
     "successCount",
     "errorCount",
     "lastSuccess",
@@ -63,7 +63,7 @@ const SCHEDULED_TIME: &str = "${{ has(trigger.at_ms) ? string(trigger.at_ms) : '
 /// Chronos' variables that differ between the attempts of a job.
 const RUN_VARIABLES: [&str; 4] = [RUN_TIME, "CHRONOS_JOB_RUN_ATTEMPT", "mesos_task_id", "HOST"];
 /// Sets them before a shell command. Chronos counts attempts from 0.
-const EXPORTS: &str = "\
+pub(super) const EXPORTS: &str = "\
 [ -n \"$CHRONOS_JOB_RUN_TIME\" ] || export CHRONOS_JOB_RUN_TIME=\"$(date +%s)000\"
 export CHRONOS_JOB_RUN_ATTEMPT=\"$((ORCH_ATTEMPT - 1))\" HOST=\"$ORCH_HOST\"
 export mesos_task_id=\"ct:$CHRONOS_JOB_RUN_TIME:$CHRONOS_JOB_RUN_ATTEMPT:$CHRONOS_JOB_NAME:\"
@@ -109,15 +109,12 @@ pub(super) fn job_file_keys(
     now: Timestamp,
     notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
-    if flag(&mut job, "disabled") == Some(true) {
-        let why = "it is switched off, so there is no job";
-        notes.add(Weight::Adapted, "disabled", "true", why, "enable it in Chronos to move it");
-        return None;
-    }
+    let label = definition::label(&job);
+    let is_disabled = flag(&mut job, "disabled") == Some(true);
     for key in IGNORED_FIELDS {
         job.shift_remove(key);
     }
-    let trigger = trigger(&mut job, names, now, notes);
+    let trigger = trigger(&mut job, names, now, notes).filter(|_| !is_disabled);
     let is_scheduled = trigger.as_ref().is_some_and(|trigger| !trigger.contains_key("event"));
     let mut file = task(&mut job, is_scheduled, notes);
     let retries = job.shift_remove("retries").filter(|retries| !retries.is_null());
@@ -138,12 +135,15 @@ pub(super) fn job_file_keys(
         let remedy = "set on_failure: { webhook: URL } to learn of failed runs";
         notes.add(Weight::Lost, "owner", owner, why, remedy);
     }
-    let labels = [("owner", owner), ("description", text(&mut job, "description"))];
+    let labels = [
+        ("owner", owner),
+        ("description", text(&mut job, "description")),
+        (definition::LABEL, Some(label)),
+    ];
     let labels =
         labels.into_iter().filter_map(|(key, value)| Some((key.to_owned(), json!(value?))));
-    let labels: Map<String, Value> = labels.collect();
-    if !labels.is_empty() {
-        file.insert("labels".into(), Value::Object(labels));
+    if let Value::Object(all) = file.entry("labels").or_insert_with(|| json!({})) {
+        all.extend(labels);
     }
     job.shift_remove("ownerName");
     for (key, value) in job.iter().filter(|(_, value)| !is_unset(value)) {
@@ -154,11 +154,11 @@ pub(super) fn job_file_keys(
     if let Some(Value::Object(environment)) = file.get_mut("environment").filter(|_| is_scheduled) {
         environment.insert(RUN_TIME.into(), json!(SCHEDULED_TIME));
     }
-    file.insert("trigger".into(), Value::Object(trigger?));
+    file.insert("trigger".into(), trigger.map_or_else(|| json!([]), Value::Object));
     (!notes.is_blocked()).then_some(file)
 }
 
-fn is_unset(value: &Value) -> bool {
+pub(super) fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::String(text) => text.is_empty(),
@@ -199,6 +199,7 @@ fn trigger(
         })
         .is_some_and(|hours| hours >= 1.0)
     };
+    let overlap = if flag(job, "concurrent") == Some(true) { "allow" } else { "skip" };
     let mut trigger = match schedule {
         Some(schedule) => {
             let mut trigger = iso8601::trigger(&schedule, zone.as_deref(), now, notes)?;
@@ -209,7 +210,6 @@ fn trigger(
         }
         None => dependency_trigger(job, names, notes)?,
     };
-    let overlap = if flag(job, "concurrent") == Some(true) { "allow" } else { "skip" };
     trigger.insert("overlap".into(), json!(overlap));
     Some(trigger)
 }
@@ -220,16 +220,16 @@ fn dependency_trigger(
     names: &BTreeMap<String, JobName>,
     notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
-    let parents = job.shift_remove("parents");
-    let parents = parents.as_ref().and_then(Value::as_array).into_iter().flatten();
-    let parents: BTreeSet<&str> = parents.filter_map(Value::as_str).collect();
-    let said = parents.iter().copied().collect::<Vec<_>>().join(", ");
-    let known: Vec<&JobName> = parents.iter().filter_map(|parent| names.get(*parent)).collect();
+    let parents = definition::parents(job);
+    job.shift_remove("parents");
+    let unknown = parents.iter().filter(|parent| !names.contains_key(*parent));
+    let said = unknown.cloned().collect::<Vec<_>>().join(", ");
+    let known: Vec<&JobName> = parents.iter().filter_map(|parent| names.get(parent)).collect();
     let blocked = |notes: &mut FindingCollector, field: &str, why: &str, remedy: &str| {
         notes.add(Weight::Blocked, field, said.clone(), why, remedy);
         None
     };
-    let parent = match known.as_slice() {
+    let trigger = match known.as_slice() {
         _ if parents.is_empty() => {
             let why = "the job has neither a schedule nor parents";
             return blocked(notes, "schedule", why, "set one of them in Chronos");
@@ -238,14 +238,9 @@ fn dependency_trigger(
             let why = "the source has no job of that name";
             return blocked(notes, "parents", why, "read all of Chronos' jobs at once");
         }
-        [parent] => parent,
-        _ => {
-            let why = "Chronos waited for all of them; a trigger starts it after each";
-            let remedy = "make one workflow of these jobs: steps with needs";
-            return blocked(notes, "parents", why, remedy);
-        }
+        [parent] => json!({ "event": "completed", "job": parent }),
+        all => json!({ "event": "completed", "all_of": all }),
     };
-    let trigger = json!({ "event": "completed", "job": parent.as_str() });
     match trigger {
         Value::Object(trigger) => Some(trigger),
         _ => None,

@@ -40,7 +40,24 @@ impl IntervalStart {
     }
 }
 
-/// The keys of a trigger for a schedule. If none, a finding gives the reason.
+/// The first time of a schedule that has a start and runs.
+pub(super) fn first_time(schedule: &str, zone: Option<&str>) -> Option<Timestamp> {
+    let zone = zone.and_then(|text| parse_zone(text, &mut FindingCollector::default()));
+    let mut parts = schedule.strip_prefix('R')?.split('/');
+    parts.next().filter(|count| count.parse() != Ok(0_u64))?;
+    Some(read_start(parts.next()?, zone.as_ref())??.zoned(zone.as_ref())?.timestamp())
+}
+
+/// The schedule with `start` in place of an empty one.
+pub(super) fn with_start(schedule: &str, zone: Option<&str>, start: Timestamp) -> String {
+    let zone = zone.and_then(|text| parse_zone(text, &mut FindingCollector::default()));
+    let zone = zone.and_then(|zone| TimeZoneDatabase::bundled().get(&zone.to_string()).ok());
+    let start = start.to_zoned(zone.unwrap_or(TimeZone::UTC));
+    schedule.replacen("//", &start.strftime("/%Y-%m-%dT%H:%M:%S%:z/").to_string(), 1)
+}
+
+/// The keys of a trigger for a schedule. If none, a finding gives the reason, and blocks the job
+/// unless the schedule only has no runs left.
 pub(super) fn trigger(
     schedule: &str,
     zone: Option<&str>,
@@ -72,8 +89,8 @@ pub(super) fn trigger(
         Some(first.checked_add(span.checked_mul(count - 1).ok()?).ok()?.timestamp())
     });
     if count == Some(0) || last.is_some_and(|last| last < now) {
-        let why = "it has had all its runs, so there is no job";
-        notes.add(Weight::Adapted, "schedule", schedule, why, "no action needed");
+        let why = "it has no runs left, so the job has no trigger";
+        notes.add(Weight::Adapted, "schedule", schedule, why, "start it with orch runs start JOB");
         return None;
     }
     if let (None, Some(count)) = (start, count) {

@@ -12,6 +12,8 @@ use orch_jobfile as jobfile;
 use orch_marathon as marathon;
 use orch_model as model;
 
+pub mod definition;
+pub mod graph;
 pub mod limits;
 mod chronos;
 mod crontab;

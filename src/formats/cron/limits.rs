@@ -1,5 +1,7 @@
 //! The limits of this package; `model/limits` has the rules for them.
 
+pub(crate) use orch_model::limits::RUN_DEPTH_MAX;
+
 // --- Marathon, Chronos and cron ---
 
 /// Jobs that are made of a crontab, or of Chronos' jobs.

@@ -131,21 +131,18 @@ fn the_jobs_of_chronos() {
     let found = translate(CHRONOS, &Options::default()).unwrap();
     assert_eq!(
         (found.form, names(&found)),
-        (SourceFormat::Chronos, vec!["import-orders", "report"])
+        (SourceFormat::Chronos, vec!["all", "import-orders", "report"])
     );
     let findings = grades(&found);
-    for expected in [
-        "adapted import orders name",
-        "lost import orders owner",
-        "blocked all parents",
-        "adapted old disabled",
-    ] {
+    for expected in
+        ["adapted import orders name", "lost import orders owner", "adapted old disabled"]
+    {
         assert!(findings.iter().any(|finding| finding == expected), "{expected}: {findings:#?}");
     }
-    assert_eq!(found.findings.iter().filter(|f| f.weight >= Weight::Essential).count(), 1);
-    assert!(!step(&found.jobs[1]).2.options.fetch.is_empty());
+    assert_eq!(found.findings.iter().filter(|f| f.weight >= Weight::Essential).count(), 0);
+    assert!(!step(&found.jobs[2]).2.options.fetch.is_empty());
 
-    let import = &found.jobs[0];
+    let import = &found.jobs[1];
     assert_eq!(times(import), ("0 2 * * *".into(), "Europe/Berlin".into()));
     let (trigger, own, task) = step(import);
     assert_eq!((trigger.overlap, own.retry.attempts), (OverlapPolicy::Skip, 2));
@@ -167,7 +164,7 @@ fn the_jobs_of_chronos() {
         assert!(!import.file.contains(part), "{part}: {}", import.file);
     }
 
-    let (trigger, _, task) = step(&found.jobs[1]);
+    let (trigger, _, task) = step(&found.jobs[2]);
     let TriggerEvent::Job { job, event } = &trigger.on else { panic!("{trigger:?}") };
     assert_eq!((job.as_str(), *event), ("import-orders", JobEvent::Completed));
     assert_eq!(task.command, ["/srv/report", "--month", "last month"]);

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::chronos;
 use super::crontab::{self, AmbiguousWord, CrontabEntry, Timing};
 use super::limits::{CRON_JOBS_MAX, CRON_VARIABLES_BYTES_MAX};
 use super::marathon::{Finding, FindingCollector, Weight};
@@ -13,6 +12,7 @@ use super::model::name::{JobName, ProjectName};
 use super::model::schedule::Zone;
 use super::model::time::Timestamp;
 use super::names::{self, NameAllocator};
+use super::{chronos, definition, graph};
 use crate::jobfile::{self, Format};
 
 /// The format of a source.
@@ -157,13 +157,19 @@ pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError
     Ok(Translation { form, jobs, findings })
 }
 
-/// Whether two job files differ at most in a `from` that changes none of their times after `now`.
-/// Chronos advances the start of a job with each run.
+/// Whether two job files differ at most in a `from` that changes none of their times after `now`,
+/// and in the label with Chronos' fields. Chronos advances the start of a job with each run.
 pub fn is_same_job(one: &Value, other: &Value, now: jiff::Timestamp) -> bool {
     let now = Timestamp(u64::try_from(now.as_millisecond()).unwrap_or_default());
     let split = |file: &Value| {
         let mut rest = file.clone();
-        let trigger = rest.get_mut("trigger")?.as_object_mut()?;
+        let mut labels = rest["labels"].as_object().cloned().unwrap_or_default();
+        labels.shift_remove(definition::LABEL);
+        rest.as_object_mut()?.insert("labels".into(), Value::Object(labels));
+        let trigger = rest.get_mut("trigger")?.as_object_mut();
+        let Some(trigger) = trigger.filter(|trigger| !trigger.contains_key("event")) else {
+            return Some((rest, None));
+        };
         let alone = json!({ "job": "a", "command": "a", "trigger": trigger }).to_string();
         trigger.shift_remove("from");
         let spec = jobfile::read(&alone, Format::Yaml).ok()?.pop()?;
@@ -297,6 +303,7 @@ fn translate_chronos(text: &str, options: &Options) -> Result<Translation, CronE
     let names: BTreeMap<String, JobName> = all.keys().filter_map(name).collect();
     let mut jobs = Vec::new();
     let mut of_all = BTreeSet::new();
+    let parents = all.iter().map(|(id, job)| (id.clone(), definition::parents(job))).collect();
     for (id, job) in all {
         let mut notes = FindingCollector::truncating(&id);
         match names.get(&id) {
@@ -306,7 +313,13 @@ fn translate_chronos(text: &str, options: &Options) -> Result<Translation, CronE
                     let remedy = "choose another name with --rename ID=NAME";
                     notes.add(Weight::Adapted, "name", id.as_str(), why, remedy);
                 }
-                if let Some(file) = chronos::job_file_keys(job, &names, options.now, &mut notes) {
+                if job.get("disabled") == Some(&json!(true)) {
+                    let why = "it is switched off, so there is no job";
+                    let remedy = "enable it in Chronos to move it";
+                    notes.add(Weight::Adapted, "disabled", "true", why, remedy);
+                } else if let Some(file) =
+                    chronos::job_file_keys(job, &names, options.now, &mut notes)
+                {
                     let source = format!("Chronos job {id}");
                     jobs.extend(finish(&id, &source, name, file, options, &mut notes));
                 }
@@ -322,12 +335,13 @@ fn translate_chronos(text: &str, options: &Options) -> Result<Translation, CronE
         of_all.extend(general);
         findings.extend(own);
     }
+    findings.extend(graph::check(&mut jobs, parents));
     let findings = of_all.into_iter().chain(findings).collect();
     Ok(Translation { form: SourceFormat::Chronos, jobs, findings })
 }
 
 /// Renders the job file and parses it; problems become findings.
-fn finish(
+pub(super) fn finish(
     id: &str,
     source: &str,
     name: &JobName,

@@ -73,7 +73,7 @@ pub enum SettingsError {
     /// TLS is enabled without a certificate or key.
     #[error("--zk-tls-addr requires --zk-tls-cert and --zk-tls-key (PEM files) with --insecure")]
     ZkTls,
-    /// TLS for Marathon's or Mesos' API at a server without a certificate.
+    /// TLS for Marathon's, Mesos' or Chronos' API at a server without a certificate.
     #[error(
         "--{0} needs the server's certificate, and there is none with --insecure or in \
          orch dev; leave out one of them"

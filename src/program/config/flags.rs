@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::acme_flags::AcmeFlags;
+use super::chronos_flags::ChronosFlags;
 pub use super::error::SettingsError;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
@@ -22,6 +23,7 @@ use crate::auth;
 use crate::limits::{SCRAPE_SERIES_MAX, SIMULATED_NODES_MAX};
 use crate::model::agent;
 use crate::model::certificate::AcmeConfig;
+use crate::model::chronos::ChronosConfig;
 use crate::model::cluster_network::NetworkRange;
 use crate::model::marathon;
 use crate::model::mesos::MesosConfig;
@@ -117,6 +119,9 @@ pub struct ServerFlags {
     /// Mesos' API.
     #[command(flatten)]
     pub mesos: MesosFlags,
+    /// Chronos' API.
+    #[command(flatten)]
+    pub chronos: ChronosFlags,
     /// The NATS endpoint.
     #[command(flatten)]
     pub nats: NatsFlags,
@@ -213,6 +218,9 @@ pub struct DevFlags {
     /// Mesos' API.
     #[command(flatten)]
     pub mesos: MesosFlags,
+    /// Chronos' API.
+    #[command(flatten)]
+    pub chronos: ChronosFlags,
     /// The NATS endpoint.
     #[command(flatten)]
     pub nats: NatsFlags,
@@ -528,6 +536,8 @@ pub struct ServerPart {
     pub marathon: Option<marathon::Config>,
     /// Mesos' API, if enabled.
     pub mesos: Option<MesosConfig>,
+    /// Chronos' API, if enabled.
+    pub chronos: Option<ChronosConfig>,
     /// The address of the NATS endpoint, if enabled.
     pub nats_addr: Option<SocketAddr>,
     /// Where traces are sent, if anywhere.
@@ -601,6 +611,12 @@ impl ServerFlags {
             nats_addr: self.nats.nats_addr,
             marathon: self.marathon.config(listeners, security.is_some())?,
             mesos: self.mesos.config(listeners, self.marathon.marathon_addr, security.is_some())?,
+            chronos: self.chronos.config(
+                listeners,
+                &self.marathon,
+                &self.mesos,
+                security.is_some(),
+            )?,
             history_size,
             keys: self.security.keys(),
             rates: self.rates.limits(security.is_some()),
@@ -703,6 +719,7 @@ impl DevFlags {
             ("zk-tls-addr", self.zk.zk_tls_addr),
             ("marathon-addr", self.marathon.marathon_addr),
             ("mesos-addr", self.mesos.mesos_addr),
+            ("chronos-addr", self.chronos.chronos_addr),
             ("nats-addr", self.nats.nats_addr),
         ];
         for (flag, addr) in addrs {
@@ -744,6 +761,7 @@ impl DevFlags {
             nats_addr: self.nats.nats_addr,
             marathon: self.marathon.config(listeners, false)?,
             mesos: self.mesos.config(listeners, self.marathon.marathon_addr, false)?,
+            chronos: self.chronos.config(listeners, &self.marathon, &self.mesos, false)?,
             history_size,
             security,
             acme: None,

@@ -13,6 +13,7 @@ mod acme_flags;
 mod bench_flags;
 mod bench_schedule_flags;
 mod bench_runner;
+mod chronos_flags;
 mod error;
 mod expect_flag;
 mod file;
@@ -34,6 +35,7 @@ pub use self::acme_flags::AcmeFlags;
 pub use self::bench_flags::{BenchArgs, BenchVerb, MesosBenchArgs, PartArg, WorkloadArg};
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::bench_schedule_flags::{ScheduleBenchArgs, ScheduleCase};
+pub use self::chronos_flags::ChronosFlags;
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
     AgentFlags, ConsensusSettings, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR,

@@ -6,6 +6,7 @@ use orch_agent as agent;
 use orch_api as api;
 use orch_audit as audit_log;
 use orch_auth as auth;
+use orch_chronos_api as chronos_api;
 use orch_config as config;
 use orch_consensus as consensus;
 use orch_control as control;

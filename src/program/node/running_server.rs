@@ -38,7 +38,8 @@ use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
 use crate::server::secrets::vault::{KeyLoader, Vault};
 use crate::{
-    api, auth, consensus, marathon_api, mesos_api, net, server, sources, zkserver, zookeeper,
+    api, auth, chronos_api, consensus, marathon_api, mesos_api, net, server, sources, zkserver,
+    zookeeper,
 };
 
 /// How long syncing the audit log may take when the server stops.
@@ -115,7 +116,7 @@ impl Server {
 
     async fn start_with(
         (storage, tuning): (Storage, Tuning),
-        ServerListeners { mut rpc, mut api, marathon, mesos, nats }: ServerListeners,
+        ServerListeners { mut rpc, mut api, marathon, mesos, chronos, nats }: ServerListeners,
         part: ServerPart,
         hosted: Vec<MemberId>,
         env: Env,
@@ -342,6 +343,9 @@ impl Server {
         ));
         let serving = mesos_api::start(mesos.zip(part.mesos), context.clone(), supervisor.clone());
         tasks.push(tokio::spawn(serving));
+        if let Some((listener, config)) = chronos.zip(part.chronos) {
+            tasks.push(tokio::spawn(chronos_api::start(listener, context.clone(), config)));
+        }
         if let Some((listener, config)) = marathon.zip(part.marathon) {
             let serving = marathon_api::start(listener, context, config, supervisor.clone());
             tasks.push(tokio::spawn(serving));
@@ -545,6 +549,7 @@ pub struct ServerListeners {
     api: Listener,
     marathon: Option<Listener>,
     mesos: Option<Listener>,
+    chronos: Option<Listener>,
     nats: Option<Listener>,
 }
 
@@ -566,11 +571,15 @@ impl ServerListeners {
             Some(config) => Some(listen(env, "Mesos' API", "mesos-addr", config.addr).await?),
             None => None,
         };
+        let chronos = match part.chronos {
+            Some(config) => Some(listen(env, "Chronos' API", "chronos-addr", config.addr).await?),
+            None => None,
+        };
         let nats = match part.nats_addr {
             Some(addr) => Some(listen(env, "NATS clients", "nats-addr", addr).await?),
             None => None,
         };
-        Ok(Self { rpc, api, marathon, mesos, nats })
+        Ok(Self { rpc, api, marathon, mesos, chronos, nats })
     }
 }
 

@@ -20,7 +20,7 @@ struct Forbidden {
     /// Further keys of the job file, and fields of the app.
     job: &'static str,
     app: Value,
-    /// Whether a framework's task, which is a process, is forbidden for the same reason.
+    /// Whether a process, as a framework's task or a job of Chronos, is forbidden for the same reason.
     is_task: bool,
     refusal: &'static str,
 }
@@ -94,6 +94,8 @@ fn a_forbidden_job_is_refused_and_audited_by_every_protocol() {
     for (flag, address) in [("--marathon-addr", marathon), ("--mesos-addr", master)] {
         cluster.arguments("s1").extend([flag.to_owned(), address.to_string()]);
     }
+    let chronos = host.port(4400);
+    cluster.arguments("s1").extend(["--chronos-addr".to_owned(), chronos.to_string()]);
     cluster.start_member("s1");
     cluster.agent("n1", &["--runtime", "process"]);
     let fixture = Fixture::new(cluster);
@@ -141,6 +143,11 @@ fn a_forbidden_job_is_refused_and_audited_by_every_protocol() {
             call["subscribe"]["credentials"] = json!([{ "principal": "a", "secret": secret }]);
             let status = Framework::open(master, &[], &call).launch(&task("one", "sleep 9"));
             check(status.to_string(), project, "/api/v1/scheduler");
+
+            let job = json!({ "name": "web", "command": "sleep 9", "schedule": "R0//P1D" });
+            let jobs = crate::support::Http::new(chronos).with_token(Some(&secret));
+            let path = "/v1/scheduler/iso8601";
+            check(jobs.json("POST", path, &job).text(), project, path);
         }
 
         let commit = fixture.git.commit(project, &[("web.yaml", file.as_str())]);

@@ -212,6 +212,8 @@ fn workflows_to_start(files: &[JobFile], args: &RunArgs) -> Result<Vec<JobId>, F
     let started: Vec<_> = all
         .iter()
         .filter(|(job, workflow)| !args.no_start && workflow.triggers.is_empty() && !is_called(job))
+        // A job of Chronos without a trigger is disabled, or runs on demand.
+        .filter(|(job, _)| !job.labels.contains_key(crate::cron::definition::LABEL))
         .collect();
     if !args.inputs.is_empty() && started.len() != 1 && all.len() != 1 {
         return Err(Failure::usage(

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::report::FindingIndex;
 use crate::client::ApiCall;
 use crate::context::Context;
+use crate::cron::definition::LABEL;
 use crate::cron::{CronError, CronJob, Options, SourceFormat, Translation, is_same_job, translate};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::jobfile;
@@ -203,12 +204,18 @@ async fn submit(mut report: CronReport, now: jiff::Timestamp, context: &Context)
     // The existing files of jobs that differ only in a start that Chronos has moved on.
     let mut kept = BTreeMap::new();
     for job in &report.translation.jobs {
-        if let Some(known) = existing(job, context).await? {
+        if let Some(mut known) = existing(job, context).await? {
             report.results.insert(job.id.clone(), "unchanged");
             let own = redacted(&job.spec);
             if !is_same_job(&known, &own, now) {
                 others.push(format!("  {} (from {})", job.spec.id(), job.id));
             } else if known != own {
+                // Earlier releases imported jobs without it.
+                if let (Value::Null, Some(label)) =
+                    (&known["labels"][LABEL], job.spec.labels.get(LABEL))
+                {
+                    known["labels"][LABEL] = json!(label);
+                }
                 kept.insert(&job.id, known.to_string());
             }
         }
