@@ -151,7 +151,7 @@ def wait_for_step(number, state):
 
 
 def follow(section):
-    for line in re.findall(r"^\$ (.*)", section, re.M):
+    for line in re.findall(r"^\$ (.*)", section, re.MULTILINE):
         if line == "systemctl stop chronos":
             count = len(runs)
             until("the time between two runs", lambda count=count: len(runs) > count)

@@ -349,9 +349,9 @@ class Run:
         retentions = {one.get("retention", "limits") for one in (old, config)}
         if retentions == {"limits", "interest"} and self.excepts("fixed-retention"):
             return
-        if old.get("max_consumers") != config.get("max_consumers"):
-            if self.excepts("old-fixed-settings"):
-                return
+        is_changed = old.get("max_consumers") != config.get("max_consumers")
+        if is_changed and self.excepts("old-fixed-settings"):
+            return
         given_up = any(consumer.given_up for consumer in self.consumers.values())
         if given_up and "interest" in retentions and self.excepts("given-up"):
             return
@@ -559,9 +559,9 @@ class Run:
         if is_removed and consumer.config["ack_policy"] == "explicit" and self.overtakes(seq):
             return
         delivery = int(self.peer.replies[name, seq, count].split(".")[-3])
-        if is_pending and delivery <= consumer.info["ack_floor"]["consumer_seq"]:
-            if self.excepts("below-floor"):
-                return
+        is_below = is_pending and delivery <= consumer.info["ack_floor"]["consumer_seq"]
+        if is_below and self.excepts("below-floor"):
+            return
         await self.same(
             lambda server: server.request(server.replies[name, seq, count], ANSWERS[kind])
         )

@@ -73,7 +73,7 @@ async def group(js, other):
 
     await until(each_has_work)
     await until(is_done)
-    assert sorted(sum(received, [])) == sent, (received, sent)
+    assert sorted(one for each in received for one in each) == sent, (received, sent)
 
 
 async def flow_control(js):

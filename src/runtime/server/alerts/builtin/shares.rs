@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use super::condition::{Condition, RuleInput};
-use crate::limits::TOPICS_MAX;
 use crate::model::name::ProjectName;
 use crate::model::share::SharedLimit;
 use crate::state::cluster_limits::ClusterLimit;
@@ -40,8 +39,7 @@ pub(super) fn filling_up(input: &RuleInput) -> Vec<Condition> {
     for topic in state.topics().all() {
         *topics.entry(Some(&topic.id.project)).or_default() += 1;
     }
-    let limit = state.shared_limit(TOPICS_MAX as u64, topics.values().sum());
-    check("topics", limit, largest(topics), REMOVE, "orch topic ls");
+    check("topics", state.topic_count_limit(), largest(topics), REMOVE, "orch topic ls");
     let bytes =
         state.projects().all().map(|one| (Some(&one.name), state.topics().used_by(&one.name)));
     let action = "Purge topics, or raise the limit if the servers have the memory";
