@@ -44,7 +44,7 @@ fn apps_are_shown_refused_and_submitted() {
         "# essential /shop/db env.PASSWORD (secret pw): ",
         "job: shop-web",
         "shop-db:\n    condition: healthy\n    required: false",
-        "REST API: 2 jobs; findings: 2 adapted, 0 lost, 1 essential, 0 blocked",
+        "REST API: 2 jobs; findings: 3 adapted, 0 lost, 1 essential, 0 blocked",
     ]);
     cluster.orch(&["plan", &cluster.job_file(&shown.stdout)]).ok().says(&["shop-db: new service"]);
     let data = cluster.orch(&["migrate", "marathon", &file, "--dry-run", "-o", "json"]).ok().json();

@@ -1,1 +1,0 @@
-import{xn as e}from"./index-Af2c5enZ.js";e();
