@@ -59,6 +59,7 @@ EXCEPTIONS = {
     "old-first-limit": "2.9 removes nothing when a stream gets its first limit for subjects.",
     "old-duplicate": "2.9 gives no sequence for the duplicate of a message without interest.",
     "new-pending-filter": "2.15 counts a removed message as pending if a new filter excludes it.",
+    "new-future-interest": "2.15 keeps messages for a consumer that starts after them.",
     "new-no-filter": "2.15 misses messages after an update has removed a consumer's filter.",
 }
 
@@ -452,6 +453,8 @@ class Run:
             "old-several-filters": "filter_subjects" in config,
             "old-backoff": backoffs and deliveries in (-1, backoffs),
             "old-future-start": config.get("opt_start_seq", 0) > self.last + 1,
+            "new-future-interest": retention == "interest"
+            and config.get("opt_start_seq", 0) > self.last + 1,
             "two-mistakes": retention == "workqueue"
             and config["ack_policy"] == "none"
             and "opt_start_seq" in config,
