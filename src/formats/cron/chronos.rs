@@ -191,20 +191,31 @@ fn trigger(
     notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
     let (schedule, zone) = (text(job, "schedule"), text(job, "scheduleTimeZone"));
-    let epsilon = text(job, "epsilon");
-    let is_late = |epsilon: &str| {
-        let span: Option<jiff::Span> = epsilon.parse().ok();
-        span.and_then(|span| {
-            span.total((jiff::Unit::Hour, jiff::SpanRelativeTo::days_are_24_hours())).ok()
-        })
-        .is_some_and(|hours| hours >= 1.0)
-    };
+    let given = text(job, "epsilon").unwrap_or_default();
+    let epsilon = iso8601::epsilon(&given);
     let overlap = if flag(job, "concurrent") == Some(true) { "allow" } else { "skip" };
     let mut trigger = match schedule {
         Some(schedule) => {
+            // Chronos advances the start with each run.
+            let first = iso8601::first_time(&schedule, zone.as_deref());
+            if let Some(first) = first.filter(|at| *at < now && now.duration_since(*at) < epsilon) {
+                let why =
+                    format!("its run at {first} is still due, unless Chronos has started it since");
+                notes.add(Weight::Lost, "schedule", &schedule, why, definition::START_REMEDY);
+            }
             let mut trigger = iso8601::trigger(&schedule, zone.as_deref(), now, notes)?;
-            if !epsilon.is_some_and(|epsilon| is_late(&epsilon)) {
+            if epsilon.as_hours() < 1 {
                 trigger.insert("missed".into(), json!("none"));
+                if epsilon > iso8601::EPSILON_DEFAULT {
+                    let why = "a time at which no server is up gets no run";
+                    notes.add(
+                        Weight::Adapted,
+                        "epsilon",
+                        given,
+                        why,
+                        "use PT1H or more for a late run",
+                    );
+                }
             }
             trigger
         }

@@ -22,8 +22,8 @@ use crate::jobfile::{self, Format};
 /// The label with Chronos' fields, as JSON.
 pub const LABEL: &str = "chronos.job";
 const VARIABLES: &str = "environmentVariables";
-/// A new schedule whose start is this close still gets its first run.
-const START_TOLERANCE: SignedDuration = SignedDuration::from_secs(60);
+/// The remedy of findings about a run that no trigger starts.
+pub const START_REMEDY: &str = "start it with orch runs start JOB";
 
 type Fields = Map<String, Value>;
 
@@ -165,7 +165,8 @@ impl ChronosDefinition {
         let next = schedule.and_then(|(.., schedule)| schedule.next(own(now)));
         !self.flag("disabled")
             && iso8601::first_time(self.text("schedule"), self.zone()).is_some_and(|first| {
-                first.duration_since(now).abs() < START_TOLERANCE
+                first.duration_since(now) < iso8601::EPSILON_DEFAULT
+                    && now.duration_since(first) < iso8601::epsilon(self.text("epsilon"))
                     && next.is_none_or(|next| next > own(first))
             })
     }

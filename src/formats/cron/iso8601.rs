@@ -5,7 +5,7 @@
 
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{SignedDuration, Span, Timestamp, Zoned};
 use serde_json::{Map, Value, json};
 
 use super::marathon::{FindingCollector, Weight};
@@ -20,6 +20,7 @@ const SHORT_ZONES: [(&str, &str); 4] = [
 ];
 
 const DAY: i64 = 24 * 60;
+pub(super) const EPSILON_DEFAULT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The start of an interval.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +39,13 @@ impl IntervalStart {
         };
         self.local.to_zoned(zone).ok()
     }
+}
+
+/// How late Chronos still starts a run; at least its default.
+pub(super) fn epsilon(text: &str) -> SignedDuration {
+    let days = jiff::SpanRelativeTo::days_are_24_hours();
+    let given = text.parse::<Span>().and_then(|span| span.to_duration(days));
+    given.unwrap_or_default().max(EPSILON_DEFAULT)
 }
 
 /// The first time of a schedule that has a start and runs.
@@ -90,7 +98,7 @@ pub(super) fn trigger(
     });
     if count == Some(0) || last.is_some_and(|last| last < now) {
         let why = "it has no runs left, so the job has no trigger";
-        notes.add(Weight::Adapted, "schedule", schedule, why, "start it with orch runs start JOB");
+        notes.add(Weight::Adapted, "schedule", schedule, why, super::definition::START_REMEDY);
         return None;
     }
     if let (None, Some(count)) = (start, count) {

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use super::catalog::{CONTROL, ChronosCall, ChronosCatalog, READ, WRITE, unknown_job};
 use crate::control::Problem;
 use crate::control::admission::{MissingSecret, admit_one};
-use crate::cron::definition::{ChronosDefinition, LABEL};
+use crate::cron::definition::{ChronosDefinition, LABEL, START_REMEDY};
 use crate::cron::graph::{ParentGraph, depths};
 use crate::http::extract::body_within;
 use crate::limits::{CHRONOS_BODY_BYTES_MAX, CHRONOS_FINDINGS_MAX, RUN_DEPTH_MAX};
@@ -121,13 +121,15 @@ fn draft(
     let Some(spec) = spec.filter(|_| refusals.is_empty()) else {
         return Err(Problem::bad_request(refusals.join("\n")));
     };
-    let mut warnings = sentences(findings.iter());
+    let is_due = job.starts_now(&spec, now);
+    let mut warnings =
+        sentences(findings.iter().filter(|one| !is_due || one.remedy != START_REMEDY));
     warnings
         .extend(crate::query::job::warnings(state, &spec).into_iter().take(CHRONOS_FINDINGS_MAX));
     if state.runs().workflow_state(&id).is_some_and(|workflow| workflow.paused) {
         warnings.push(format!("job {id} is paused; resume it: orch runs resume {id}"));
     }
-    let mut starts_now = job.starts_now(&spec, now)
+    let mut starts_now = is_due
         && known.is_none_or(|known| known.definition.text("schedule") != job.text("schedule"));
     if starts_now && exists && overlaps(&all, &id, job) {
         starts_now = false;

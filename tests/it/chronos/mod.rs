@@ -164,6 +164,22 @@ fn what_is_not_honoured_or_permitted_is_named() {
 }
 
 #[test]
+fn a_run_within_its_epsilon_is_started_or_reported() {
+    let (cluster, address) = start(false);
+    let (http, schedule) = (Http::new(address), "R1/2024-01-01T00:00:00Z/P1D");
+    let late = job("load", json!({ "schedule": schedule, "epsilon": "P99999D" }));
+    let file = cluster.job_file(&json!([late]).to_string());
+    orch(&cluster, &format!("migrate cron {file} --dry-run")).ok().says(&["is still due"]);
+    for _ in 0..2 {
+        let reply = http.json("POST", SCHEDULED, &late).ok();
+        assert!(!crate::marathon::warnings(&reply).contains("runs start"));
+        assert_eq!(cluster.api().get("/v1/runs").value()["items"].as_array().unwrap().len(), 1);
+    }
+    let short = job("short", json!({ "schedule": LATER, "epsilon": "PT30M" }));
+    expect(&http, "POST", SCHEDULED, &short, 204, "gets no run");
+}
+
+#[test]
 fn a_job_that_could_never_start_gets_a_finding() {
     let child = |name: &str, parents: &[&str]| job(name, json!({ "parents": parents }));
     let mut jobs = vec![
