@@ -221,6 +221,7 @@ def main(cleanup):
         follow(sections[number])
         if number not in (5, 7):
             wait_for_step(number, "done")
+    assert "not honoured" not in run("orch", "status")
     zookeeper_shell("delete", "/kafka")
     until("no users", lambda: survey()["ensemble"] == {"other_znodes": [], "clients": {}})
     follow(sections[8])

@@ -46,6 +46,8 @@ pub enum FindingCause {
     PersistentVolume,
     /// Cluster networks can't honour the field.
     ClusterNetwork,
+    /// A constraint is honoured, but agents need its attribute.
+    AgentAttribute,
 }
 
 /// A field that was not converted unchanged.

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::fields::{JsonFields, format_value, report_wrong_type};
-use super::finding::{FindingCollector, JsonType};
+use super::finding::{FindingCause, FindingCollector, JsonType};
 use crate::limits::{MARATHON_PATTERN_VALUES_MAX, PLACEMENT_RULES_MAX};
 use crate::model::constraint::{Constraint, NodeProperty, Operator};
 use crate::model::pattern::Pattern;
@@ -111,6 +111,7 @@ impl PlacementDraft {
                     "give the agents the attribute {subject}; orch migrate survey shows their flags"
                 ),
             );
+            notes.caused_by(FindingCause::AgentAttribute);
         }
         let value = rule.value.clone().filter(|value| !value.is_empty());
         let named = matches!(rule.operator.as_str(), "CLUSTER" | "IS" | "LIKE" | "UNLIKE");

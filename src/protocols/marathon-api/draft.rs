@@ -377,6 +377,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                     std::slice::from_ref(&target.spec),
                 )?;
             }
+            self.warn_of_volumes(id, before.as_ref().map(|one| &*one.spec), &target.spec);
             self.add_warnings(id, &target.declaration.unmet);
         }
         if let Some(hidden) = catalog.any(id).filter(|_| entry.is_none()) {
@@ -386,6 +387,25 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let if_version = catalog.state.job(&job).map_or(0, |job| job.current().version);
         self.writes.push(JobWrite { id: id.to_owned(), job, if_version, before, after });
         Ok(())
+    }
+
+    /// Marathon refused to change persistent volumes, and gave a new app empty ones.
+    fn warn_of_volumes(&mut self, id: &str, before: Option<&JobSpec>, after: &JobSpec) {
+        let state = self.draft.catalog.state;
+        let [old, new] = [before, Some(after)].map(|spec| {
+            let uses = spec.into_iter().flat_map(|spec| state.volume_uses(spec));
+            uses.filter(|one| one.is_per_replica).map(|one| one.id).collect::<BTreeSet<_>>()
+        });
+        for volume in
+            old.symmetric_difference(&new).filter(|one| state.volumes().get(one).is_some())
+        {
+            let what = if old.contains(volume) {
+                "is no longer mounted; its data stays, and returns with its containerPath"
+            } else {
+                "exists, so the app starts with earlier data; see: orch volume ls"
+            };
+            self.warnings.push(format!("{id}: persistent volume {} {what}", volume.name));
+        }
     }
 
     fn add_warnings(&mut self, id: &str, unmet: &[String]) {

@@ -54,6 +54,13 @@ fn a_process_has_its_files_and_keeps_its_volume_until_it_is_wiped() {
     let wiped = marathon.post("/v2/tasks/delete?wipe=true", &json!({ "ids": [id] })).ok();
     assert!(warnings(&wiped).contains("the volume stays"));
     marathon.until("/v2/apps/db/tasks", |all| each(&all["tasks"], "slaveId") == ["n2"]);
+    for (container, warning) in
+        [(&json!({ "type": "MESOS" }), "no longer mounted"), (&app["container"], "earlier data")]
+    {
+        let changed =
+            marathon.put("/v2/apps/db?force=true", &json!({ "container": container })).ok();
+        assert!(warnings(&changed).contains(warning), "{}", warnings(&changed));
+    }
 
     let dead = sleeper("/dead", json!({ "uris": [format!("{}/gone", files.url)] }));
     marathon.post("/v2/apps", &dead).ok();

@@ -310,7 +310,8 @@ fn unmet(findings: &[Finding]) -> Vec<String> {
     let is_kept = |finding: &Finding| {
         let field = finding.field.rsplit('.').next().unwrap_or_default();
         finding.weight == Weight::Adapted
-            && matches!(field, "servicePort" | "killSelection" | "user")
+            && (matches!(field, "servicePort" | "killSelection" | "user")
+                || finding.cause == Some(FindingCause::AgentAttribute))
     };
     let mut reported: Vec<&Finding> = findings.iter().filter(|finding| !is_kept(finding)).collect();
     reported.sort_by_key(|finding| std::cmp::Reverse(finding.weight));
