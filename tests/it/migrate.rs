@@ -448,6 +448,19 @@ fn a_survey_names_each_way_out_and_takes_nothing_unread_for_done() {
         .says(&["give the agents the attribute", "32 MiB"]);
     cluster.orch(&migrate).ok();
     survey().ok().says(&["done     /web"]);
+
+    source(&cluster, "apps.json", &json!({ "apps": [{ "id": "/web", "cmd": "y", "tasks": [] }] }));
+    state["frameworks"][0]["tasks"] = json!([{ "id": "a_web.v2.instance-1._app.1" }]);
+    state["orphan_tasks"] = json!([{ "id": "db.1" }]);
+    (state["slaves"], state["unreachable_slaves"]) = (json!([]), json!(1));
+    source(&cluster, "state.json", &state);
+    survey().ok().says(&[
+        "todo     /web",
+        "in replicas, command;",
+        "blocked  /a/web.v2",
+        "unknown  db.1",
+        "unknown  6.",
+    ]);
     state["leader"] = json!("master@b");
     source(&cluster, "state.json", &state);
     survey().code(1).says(&["does not lead; use master@b"]);

@@ -29,6 +29,9 @@ pub struct MasterState {
     /// Agents that a new leader still waits for; it does not know their frameworks either.
     #[serde(default)]
     pub recovered_slaves: Vec<Value>,
+    /// Before Mesos 1.2: tasks of frameworks that have not come back after a failover.
+    #[serde(default)]
+    pub orphan_tasks: Vec<FrameworkTask>,
     pid: Option<String>,
     leader: Option<String>,
 }
@@ -53,13 +56,26 @@ pub struct MesosFramework {
     /// Only one that uses libmesos has it.
     pub pid: Option<String>,
     pub tasks: Vec<FrameworkTask>,
+    pub unreachable_tasks: Vec<FrameworkTask>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct FrameworkTask {
+    pub id: String,
     /// Empty without a custom executor.
     pub executor_id: String,
+}
+
+impl FrameworkTask {
+    /// The app or pod of a task of Marathon: `/a/b.c` for `a_b.c.UUID.2`.
+    pub fn marathon_id(&self) -> String {
+        let parts: Vec<_> = self.id.split('.').collect();
+        let instance = parts.iter().rposition(|part| {
+            part.starts_with("instance-") || (part.len() >= 36 && part.matches('-').count() >= 4)
+        });
+        format!("/{}", parts[..instance.unwrap_or(parts.len() - 1)].join(".").replace('_', "/"))
+    }
 }
 
 impl MesosAgent {

@@ -3,19 +3,20 @@
 
 mod report;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use orch_migrate::marathon::ROOT;
-use orch_migrate::site::{self, MesosAgent, MesosFramework};
+use orch_migrate::site::{self, FrameworkTask, MesosAgent, MesosFramework};
 use orch_migrate::zookeeper::tree_builder::TreeBuilder;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::report::MoveState::{Blocked, Done, Todo, Unknown};
-use self::report::{SiteSurvey, SurveyItem};
+use self::report::{MoveState, SiteSurvey, SurveyItem};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::jobfile::writer::redacted;
 use crate::marathon::{Finding, Weight};
 use crate::model::job::JobSpec;
 use crate::output::format::count;
@@ -71,10 +72,18 @@ pub(super) async fn run(
         survey.chronos.extend(scheduler(&found, "chronos", read));
     }
     for (found, source) in take_schedulers(&mut master.frameworks, "marathon", &args.marathon) {
-        let read = cluster.apps(&source, trees).await;
+        let mut read = cluster.apps(&source, trees).await;
+        if let Ok((_, apps)) = &mut read {
+            apps.extend(unlisted_apps(&found, apps));
+        }
         survey.marathon.extend(scheduler(&found, "marathon", read));
     }
     survey.frameworks = master.frameworks.iter().map(framework).collect();
+    survey.frameworks.extend(master.orphan_tasks.iter().map(|task| {
+        let note =
+            "the master does not know the framework of this task; start that, or end the task";
+        SurveyItem::new(&task.id, Unknown, [note.to_owned()])
+    }));
 
     let address =
         args.zk.as_deref().or(master.flags["zk"].as_str().filter(|one| one.starts_with("zk://")));
@@ -90,7 +99,7 @@ pub(super) async fn run(
         let agents = count(missing, "agent", "agents");
         survey.warnings.push(format!("the master can't reach {agents}, whose tasks may still run"));
     }
-    survey.add_steps(if master.recovered_slaves.is_empty() { Done } else { Unknown });
+    survey.add_steps(if master.recovered_slaves.is_empty() { Done } else { Unknown }, missing > 0);
     context.output.value(&survey, || survey.text())?;
     survey.warnings.iter().for_each(|warning| warn(warning));
     Ok(Exit::DONE)
@@ -177,6 +186,17 @@ fn scheduler(found: &MesosFramework, kind: &str, read: Contents) -> Vec<SurveyIt
     [SurveyItem::new(&found.name, state, notes)].into_iter().chain(items).collect()
 }
 
+/// The apps and pods that have tasks in Mesos, but are missing from the source.
+fn unlisted_apps(marathon: &MesosFramework, listed: &[SurveyItem]) -> Vec<SurveyItem> {
+    let tasks = marathon.tasks.iter().chain(&marathon.unreachable_tasks);
+    let mut ids: BTreeSet<_> = tasks.map(FrameworkTask::marathon_id).collect();
+    for item in listed {
+        ids.remove(&item.name);
+    }
+    let note = "it has tasks in Mesos, but is not in the source; use --marathon zk://HOST/marathon";
+    ids.iter().map(|id| SurveyItem::new(id, Blocked, [note.to_owned()])).collect()
+}
+
 fn framework(found: &MesosFramework) -> SurveyItem {
     let is = |names: &[&str]| names.iter().any(|name| found.name.to_lowercase().contains(name));
     let instead = match () {
@@ -220,6 +240,31 @@ struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
+    fn now(&self) -> jiff::Timestamp {
+        jiff::Timestamp::from_millisecond(self.context.clock.now().0.cast_signed())
+            .unwrap_or_default()
+    }
+
+    /// The state of an app or job that has a job here.
+    fn compare(&self, row: &JobRow, file: &Value, source: &JobSpec) -> (MoveState, Vec<String>) {
+        let source = redacted(source);
+        let mut keys = vec!["replicas", "image", "entrypoint", "command", "trigger"];
+        keys.retain(|&key| {
+            let [here, there] = [file, &source].map(|one| json!({ key: one[key] }));
+            // A schedule in a saved file may have run out since.
+            source[key] != json!([]) && !cron::is_same_job(&here, &there, self.now())
+        });
+        let mut notes = vec![format!("job {}/{} is {}", row.project, row.job, row.state)];
+        let is_outdated = !keys.is_empty() && row.version == 1;
+        if !keys.is_empty() {
+            let why = if is_outdated { "update the job" } else { "it was changed in orch" };
+            notes.push(format!("it differs from the source in {}; {why}", keys.join(", ")));
+        }
+        let is_up =
+            row.state != "stopped" && (row.r#type != "service" || row.healthy >= row.desired);
+        (if is_up && !is_outdated { Done } else { Todo }, notes)
+    }
+
     async fn apps(&self, source: &str, trees: &'static dyn TreeBuilder) -> Contents {
         let read = super::marathon::read(named(source)?, None, ROOT, self.context, trees).await;
         let storage = read.map_err(|failure| failure.message)?;
@@ -234,10 +279,7 @@ impl Cluster<'_> {
     async fn chronos_jobs(&self, http: &reqwest::Client, source: &str) -> Contents {
         let (text, now) =
             (site::read_chronos(http, named(source)?).await?, self.context.clock.now());
-        let options = cron::Options {
-            now: jiff::Timestamp::from_millisecond(now.0.cast_signed()).unwrap_or_default(),
-            ..Default::default()
-        };
+        let options = cron::Options { now: self.now(), ..Default::default() };
         let found = cron::translate(&text, &options).map_err(|error| error.to_string())?;
         let specs = found.jobs.iter().map(|job| (job.id.as_str(), &job.spec)).collect();
         let (mut notes, items) = self.items(&specs, &found.findings, "orch migrate cron").await?;
@@ -269,16 +311,9 @@ impl Cluster<'_> {
                 .collect();
             let (state, notes) =
                 match (self.job_of(id, specs.get(id).copied()).await?, specs.get(id)) {
-                    (Some(row), _) => {
-                        let is_up = row.state != "stopped"
-                            && (row.r#type != "service" || row.healthy >= row.desired);
-                        (
-                            if is_up { Done } else { Todo },
-                            vec![format!("job {}/{} is {}", row.project, row.job, row.state)],
-                        )
-                    }
+                    (Some((row, file)), Some(spec)) => self.compare(row, &file, spec),
                     _ if !serious.is_empty() => (Blocked, serious),
-                    (None, None) => (Done, own.into_iter().map(describe).collect()),
+                    (_, None) => (Done, own.into_iter().map(describe).collect()),
                     (None, Some(spec)) => {
                         let state = if self.jobs.is_some() { Todo } else { Unknown };
                         (state, vec![format!("{command} makes it the job {}", spec.name)])
@@ -289,8 +324,12 @@ impl Cluster<'_> {
         Ok((general.into_iter().map(describe).collect(), items))
     }
 
-    /// The job that was made from an app or a job of Chronos, in any project.
-    async fn job_of(&self, id: &str, spec: Option<&JobSpec>) -> Result<Option<&JobRow>, String> {
+    /// The job that was made from an app or a job of Chronos, in any project, with its file.
+    async fn job_of(
+        &self,
+        id: &str,
+        spec: Option<&JobSpec>,
+    ) -> Result<Option<(&JobRow, Value)>, String> {
         let name = spec.map(|spec| spec.name.as_str());
         for row in self.jobs.iter().flatten().filter(|row| Some(row.job.as_str()) == name) {
             let call =
@@ -298,7 +337,7 @@ impl Cluster<'_> {
             let file: Value = self.context.client.json(call).await.map_err(|why| why.message)?;
             let is_chronos = !id.starts_with('/') && file.to_string().contains("CHRONOS_JOB_NAME");
             if is_chronos || file["labels"]["marathon.id"] == id {
-                return Ok(Some(row));
+                return Ok(Some((row, file)));
             }
         }
         Ok(None)

@@ -80,7 +80,7 @@ fn shell_word(word: &str) -> String {
 
 impl SiteSurvey {
     /// `least` is the state of a step without items.
-    pub(super) fn add_steps(&mut self, least: MoveState) {
+    pub(super) fn add_steps(&mut self, least: MoveState, has_unreachable_agents: bool) {
         use MoveState::{Blocked, Done, Todo, Unknown};
         let [hosts, chronos, frameworks, apps] =
             [&self.hosts, &self.chronos, &self.frameworks, &self.marathon]
@@ -92,6 +92,8 @@ impl SiteSurvey {
         };
         let masters =
             if agents.max(chronos).max(frameworks).max(apps) == Done { Todo } else { Blocked };
+        // To the master, a stopped agent looks like one that is cut off.
+        let agents = if has_unreachable_agents { agents.max(Unknown) } else { agents };
         let note = |applies: bool, text: &str| applies.then(|| text.to_owned());
         let waits = |state| note(state == Blocked, "waiting for the steps above");
         self.steps = vec![
@@ -104,7 +106,14 @@ impl SiteSurvey {
                 Unknown,
                 note(true, "check this yourself"),
             ),
-            SurveyItem::new("6. Switch off Mesos' agents", agents, waits(agents)),
+            SurveyItem::new(
+                "6. Switch off Mesos' agents",
+                agents,
+                waits(agents).or(note(
+                    agents == Unknown,
+                    "check that you have stopped each one that is unreachable",
+                )),
+            ),
             SurveyItem::new("7. Switch off the masters", masters, waits(masters)),
             SurveyItem::new(
                 "8. Move or switch off the ensemble",
