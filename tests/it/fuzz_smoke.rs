@@ -244,7 +244,9 @@ fn crontabs() {
     let chronos = r#"[{"name": "a b", "command": "x", "schedule": "R/2024-01-01T02:00:00Z/PT24H",
         "scheduleTimeZone": "PST", "container": {"image": "i:1", "network": "BRIDGE"}},
         {"name": "c", "shell": false, "command": "x", "arguments": ["y"], "parents": ["a b"]}]"#;
-    let inputs = [("0", user), ("1", system), ("0", chronos)];
+    let request = r#"{"name": "a", "command": "x", "schedule": "R2//P1D", "epsilon": "PT9M",
+        "retries": "3", "environmentVariables": [{"name": "A", "value": "b"}]}"#;
+    let inputs = [("0", user), ("1", system), ("0", chronos), ("0", request)];
     feed(&inputs.map(|(form, text)| [form, text].concat().into_bytes()), readers::cron::feed);
 }
 

@@ -1,7 +1,9 @@
 //! Crontabs and Chronos' jobs.
 
+use orch::cron::definition::ChronosDefinition;
 use orch::cron::{Options, SourceFormat, translate};
 use orch::jobfile::{self, Format};
+use orch::model::name::JobId;
 
 /// A source, with or without a column of users by the first byte: what comes of it is a job file, or
 /// told.
@@ -10,6 +12,14 @@ pub fn feed(data: &[u8]) {
     let Ok(text) = jobfile::decode(bytes.to_vec()) else { return };
     let form = if choice % 2 == 0 { SourceFormat::User } else { SourceFormat::System };
     let options = Options { form: Some(form), ..Options::default() };
+    // As a request to Chronos' API, which creates the job and then replaces it.
+    if let Ok(job) = ChronosDefinition::parse(bytes, options.now) {
+        let id = JobId { project: options.project.clone(), name: "a".parse().unwrap() };
+        if let (Some(spec), _) = job.to_spec(&id, None, &[].into(), options.now) {
+            job.starts_now(&spec, options.now);
+            job.to_spec(&id, Some(&spec), &[].into(), options.now);
+        }
+    }
     let Ok(translation) = translate(&text, &options) else { return };
     for job in translation.jobs {
         assert_eq!(jobfile::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
