@@ -3,13 +3,14 @@
 use super::incremental::Leader;
 use super::shares::{cores, limits, work};
 use super::*;
-use crate::limits::{FRAMEWORK_ENDED_TASKS_KEPT, MESOS_OFFER_TIMEOUT_MS};
+use crate::limits::FRAMEWORK_ENDED_TASKS_KEPT;
 use crate::model::framework::{FrameworkInfo, Offer};
 use crate::model::node::NodeSpec;
 use crate::offers::{OfferChanges, OfferPool};
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
 
 const HOUR: Millis = Millis::from_secs(3600);
+const OFFER_TIMEOUT: Millis = Millis::from_secs(5);
 
 struct Master {
     leader: Leader,
@@ -45,7 +46,7 @@ impl Master {
         self.leader.settle();
         let Leader { cluster, planner } = &mut self.leader;
         self.pool.set_reserved(planner.reserved_nodes().clone());
-        let changes = self.pool.round(&cluster.state, Millis(5000), cluster.now);
+        let changes = self.pool.round(&cluster.state, OFFER_TIMEOUT, cluster.now);
         planner.set_framework_projects(self.pool.waiting_projects(&cluster.state, cluster.now));
         changes
     }
@@ -150,7 +151,7 @@ fn smaller_shares_come_first_but_starve_nobody_by_holding_or_declining() {
         let offer = master.offer_after(0);
         master.launch(&offer, "t", 1, Millis(0));
         for expected in [first, second, busy] {
-            let offer = master.offer_after(MESOS_OFFER_TIMEOUT_MS);
+            let offer = master.offer_after(OFFER_TIMEOUT.0);
             assert_eq!(offer.id.epoch, expected);
             if declines {
                 master.decline(&offer, Millis(0));

@@ -146,6 +146,7 @@ fn old_layout(packed: bool) -> MemoryTree {
             ports: vec![31001],
             started_at: Some(1),
             marathon_task_status: Some(status as i32),
+            version: None,
         };
         task.encode_to_vec()
     };
