@@ -87,6 +87,7 @@ pub use orch_zkserver as zkserver;
 
 // Host: what runs on nodes.
 pub use orch_agent as agent;
+pub use orch_copier as copier;
 pub use orch_network as network;
 pub use orch_overlay as overlay;
 

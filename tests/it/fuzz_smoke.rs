@@ -209,6 +209,14 @@ fn inputs_of_proxies() {
 }
 
 #[test]
+fn indexes_of_moved_volumes() {
+    // The root, the file `f` with a block, and the directory `g`.
+    let index = b"\x06\x0a\x04\x10\xc0\x83\x01\x0a\x0a\x08\x0a\x02\0f\x10\xa4\x83\x02\
+                  \x05\x12\x03\x08\x80\x40\x0a\x0a\x08\x0a\x02\0g\x10\xc0\x83\x01";
+    feed(&[index.to_vec()], readers::copier::feed);
+}
+
+#[test]
 fn saved_volumes() {
     use orch::archive::volume::{VolumeOrigin, write};
     let (directory, mut tar, mut file) = (tempfile::tempdir().unwrap(), Vec::new(), Vec::new());

@@ -4,6 +4,7 @@
 pub mod audit_log;
 pub mod certificate;
 pub mod compose;
+pub mod copier;
 pub mod cron;
 pub mod dns;
 pub mod expression;
@@ -37,6 +38,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("audit_log", audit_log::feed),
     ("certificate", certificate::feed),
     ("compose", compose::feed),
+    ("copier", copier::feed),
     ("cron", cron::feed),
     ("dns", dns::feed),
     ("expression", expression::feed),
