@@ -151,8 +151,8 @@ volumes:
   # Long form: { type: volume, source: data, target: /data, read_only: false, volume: { nocopy, subpath,
   # external, driver, driver_opts } }; without source, a new volume that is removed with the task; or { type:
   # bind, source: /srv/a, target: /a, bind: { create_host_path: true, propagation: rslave } }
-  # Beside source: disposable: true for a cache, per_replica: true for a copy for each replica, and
-  # writers: many if replicas can share one
+  # Beside source: disposable: true for a cache, per_replica: true for a copy for each replica,
+  # writers: many if replicas can share one, and move: auto to follow a drain
 tmpfs: [/run, "/tmp:size=64m,mode=1777"]   # mounted in memory
   # In volumes: { type: tmpfs, target: /tmp, tmpfs: { size: 64m, mode: 1777, options: "uid=33" } }
 

@@ -39,6 +39,7 @@ pub const PAGES: &[Page] = pages![
     "upgrade"
     "backup"
     "volumes"
+    "volume-moves"
     "operations"
     "pools"
     "on-call"

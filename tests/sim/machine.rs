@@ -6,10 +6,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use orch::agent::runtime::{
     ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
     RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit,
 };
+use orch::agent::volume_store::{VolumeDirectory, VolumeLock, VolumePass, VolumeStore};
 use orch::agent::{LaunchSpec, TaskKey, TaskOwner, UsageSample};
 use orch::clock::{self, SharedClock};
 use orch::model::image::{Image, ImageRef};
@@ -17,13 +19,14 @@ use orch::model::job::TaskSpec;
 use orch::model::name::JobId;
 use orch::model::time::Timestamp;
 use orch::model::volume::VolumeIdentity;
-use orch::rpc::v1::{EngineVolume, FileInfo, FoundContainer};
+use orch::rpc::v1::{EngineVolume, FileInfo, FoundContainer, TransferRequest, VolumeFacts};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::autoscale::cores_of;
 use super::kernel::with_context;
 use super::pipeline::{ARTIFACT, Pipeline, artifact_of};
+use super::volumes::SimVolume;
 
 /// A command with this word fails before it is healthy.
 pub const FAILS: &str = "fail";
@@ -48,7 +51,7 @@ struct MachineState {
     known: BTreeMap<TaskKey, SimTask>,
     handles: u64,
     /// The volumes of containers.
-    volumes: BTreeMap<String, VolumeIdentity>,
+    volumes: BTreeMap<String, SimVolume>,
     /// Ports that something else on the machine has for a while.
     held: BTreeMap<u16, Duration>,
     /// No more random failures.
@@ -66,6 +69,7 @@ pub struct SimTask {
     pub index: u32,
     /// The ID of a container's image.
     pub image: Option<String>,
+    volume: Option<String>,
     runtime: &'static str,
     owner: TaskOwner,
     handle: String,
@@ -164,11 +168,11 @@ impl MachineState {
         let now = with_context(|scene| scene.now);
         self.handles += 1;
         let handle = format!("m{}", self.handles);
-        for id in order.spec.volumes.iter().filter_map(|mount| order.spec.volume_of(mount, None)) {
-            let new = || VolumeIdentity::assigned(&clock::random().to_string());
-            if id.name == "rows" {
-                super::volumes::check_start(self.volumes.entry(id.name).or_insert_with(new));
-            }
+        let mounts =
+            order.spec.volumes.iter().filter_map(|mount| order.spec.volume_of(mount, None));
+        let volume = mounts.map(|id| id.name).find(|name| name.ends_with("rows"));
+        if let Some(name) = volume.clone() {
+            self.volumes.entry(name).or_insert_with(SimVolume::empty).check_start();
         }
         let well_at = now + Duration::from_millis(1) + up_to(1500);
         let is_bad =
@@ -194,6 +198,7 @@ impl MachineState {
             job: order.job.clone(),
             index: order.index,
             image: order.image_id.clone(),
+            volume,
             runtime: order.spec.runtime.as_str(),
             owner: order.owner.clone(),
             handle: handle.clone(),
@@ -231,6 +236,58 @@ impl SimEngine {
 
 fn refused<'a, T: Send + 'a>() -> RuntimeFuture<'a, T> {
     Box::pin(async { Err(RuntimeError::Refused("nobody asks for that here".to_owned())) })
+}
+
+/// Without locks, and no volume is listed as mounted: only the cluster keeps a move safe.
+impl VolumeStore for SimEngine {
+    fn directory<'a>(&'a self, _: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
+        refused()
+    }
+
+    fn create_volume<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        request: &'a TransferRequest,
+    ) -> RuntimeFuture<'a, ()> {
+        let volume =
+            SimVolume { identity: VolumeIdentity(request.identity.clone()), contents: None };
+        self.machine.lock().volumes.insert(request.name.clone(), volume);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        self.machine.lock().volumes.remove(name).inspect(SimVolume::check_removal);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn lock_volume(&self, _: &str) -> BoxFuture<'static, VolumeLock> {
+        Box::pin(async { Arc::new(()) as _ })
+    }
+
+    fn facts<'a>(&'a self, _: Option<&'a str>, _: bool) -> RuntimeFuture<'a, VolumeFacts> {
+        Box::pin(async { Ok(VolumeFacts::default()) })
+    }
+
+    fn run_pass<'a>(&'a self, name: &'a str, mut pass: VolumePass) -> RuntimeFuture<'a, u128> {
+        Box::pin(async move {
+            let batch = if pass.is_sender { None } else { pass.input.recv().await };
+            let is_written =
+                self.machine.running().iter().any(|(_, task)| task.volume.as_deref() == Some(name));
+            if let Some(volume) = self.machine.lock().volumes.get_mut(name) {
+                if let Some(batch) = batch {
+                    volume.receive(&batch);
+                } else {
+                    let contents = volume.contents.as_ref().filter(|_| !is_written);
+                    let _ = pass.output.try_send(serde_json::to_vec(&contents).unwrap().into());
+                }
+            }
+            sleep(up_to(700)).await;
+            if clock::random().is_multiple_of(30) {
+                return Err(RuntimeError::Failed("not enough free disk space".to_owned()));
+            }
+            Ok(0)
+        })
+    }
 }
 
 impl Runtime for SimEngine {
@@ -290,6 +347,10 @@ impl Runtime for SimEngine {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    fn volume_store(&self) -> Option<&dyn VolumeStore> {
+        Some(self)
+    }
+
     fn volumes<'a>(
         &'a self,
         _: &'a TaskOwner,
@@ -301,7 +362,7 @@ impl Runtime for SimEngine {
             all.retain(|other, _| self.name == "docker" && (name.is_empty() || name == other));
             // The answer is older than the state when it arrives.
             sleep(up_to(500)).await;
-            let row = |(name, identity): (String, VolumeIdentity)| EngineVolume {
+            let row = |(name, SimVolume { identity, .. })| EngineVolume {
                 name,
                 identity: identity.0,
                 of_cluster: true,

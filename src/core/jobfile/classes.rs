@@ -85,7 +85,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("ulimits", "soft hard", Harmless),
     ("devices", "source target permissions", Harmless),
     ("env_file", "path required format", Harmless),
-    ("volumes", "type target read_only disposable per_replica writers bind volume tmpfs", Harmless),
+    ("volumes", "type target read_only disposable per_replica writers move bind volume tmpfs", Harmless),
     ("volumes", "source", OWNER),
     ("volumes", "source", Needs(HostPath, "with a path of the host")),
     ("volumes.tmpfs", "size mode options", Harmless),

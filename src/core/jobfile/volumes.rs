@@ -215,16 +215,22 @@ fn mount_options(
         |key: &str, report: &mut Diagnostics| fields.get(key).and_then(|item| item.boolean(report));
     options.disposable = flag("disposable", report).unwrap_or(false);
     options.per_replica = flag("per_replica", report).unwrap_or(false);
-    if let Some(item) = fields.get("writers")
-        && let Some(text) = item.text(report, "one or many")
-    {
-        options.many_writers = text == "many";
-        if !["one", "many"].contains(&text.as_str()) {
-            report_unknown_value(&item, report, &text, &["one", "many"]);
+    for (key, values, is_set) in [
+        ("writers", ["one", "many"], &mut options.many_writers),
+        ("move", ["manual", "auto"], &mut options.auto_move),
+    ] {
+        if let Some(item) = fields.get(key)
+            && let Some(text) = item.text(report, &values.join(" or "))
+        {
+            *is_set = text == values[1];
+            if !values.contains(&text.as_str()) {
+                report_unknown_value(&item, report, &text, &values);
+            }
         }
     }
-    for item in
-        ["disposable", "per_replica", "writers"].into_iter().filter_map(|key| fields.get(key))
+    for item in ["disposable", "per_replica", "writers", "move"]
+        .into_iter()
+        .filter_map(|key| fields.get(key))
     {
         if !matches!(source, VolumeSource::Named(_)) || options.has_driver() {
             item.invalid(report, "applies to named volumes without a driver only; remove it");

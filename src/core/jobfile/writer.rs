@@ -382,6 +382,7 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
         put_unless_empty(&mut map, "disposable", json!(how.disposable));
         put_unless_empty(&mut map, "per_replica", json!(how.per_replica));
         put_unless_empty(&mut map, "writers", json!(how.many_writers.then_some("many")));
+        put_unless_empty(&mut map, "move", json!(how.auto_move.then_some("auto")));
         let mut bind = Map::new();
         let create = how.create.as_ref();
         let create = create.map(|below| if below == "/" { json!(true) } else { json!(below) });

@@ -118,6 +118,9 @@ pub struct MountOptions {
     /// Named volumes: whether several replicas can safely write to one copy.
     #[serde(skip_serializing_if = "is_false")]
     pub many_writers: bool,
+    /// Named volumes: whether it is moved when its node is drained.
+    #[serde(skip_serializing_if = "is_false")]
+    pub auto_move: bool,
 }
 
 /// A file whose contents come with the job.

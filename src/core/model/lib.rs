@@ -78,5 +78,6 @@ pub mod validate;
 pub mod url;
 pub mod variable;
 pub mod volume;
+pub mod volume_move;
 pub mod work;
 pub mod workflow;

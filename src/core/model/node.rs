@@ -242,6 +242,9 @@ pub struct Drain {
     /// After this time, everything left is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Millis>,
+    /// Whether all volumes are moved, not only those with `move: auto`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moves_volumes: bool,
 }
 
 impl Node {

@@ -92,6 +92,7 @@ reasons! {
     "secret_changed" => SecretChanged { secret: Box<str> },
     /// The copy of a volume that it was placed for is no longer that of its replica.
     "volume_changed" => VolumeChanged { volume: Box<str> },
+    "volume_moving" => VolumeMoving { to: Box<str> },
     /// What its agent reports, from format 4 on.
     "reported" => Reported { kind: ReportKind, text: Box<str> },
     /// Its agent reports another status.

@@ -31,6 +31,11 @@ impl VolumeId {
         }
     }
 
+    /// That copy, as a volume of its node.
+    pub fn copy(&self, number: u32) -> Self {
+        Self { name: self.copy_name(number), is_process: self.is_process }
+    }
+
     /// The reverse: the volume and the number of a copy.
     pub fn of_copy(name: &str, is_process: bool) -> (Self, u32) {
         let parts = name.strip_prefix(FURTHER_COPY).and_then(|rest| rest.split_once('.'));
@@ -62,6 +67,11 @@ impl VolumeIdentity {
     /// Whether an agent has given it, so that no other copy has it.
     pub fn is_assigned(&self) -> bool {
         self.0.starts_with(Self::ASSIGNED)
+    }
+
+    /// The ID in it, if it is assigned.
+    pub fn id(&self) -> Option<&str> {
+        self.0.strip_prefix(Self::ASSIGNED)
     }
 
     /// Whether both are known to be those of different copies.
@@ -101,6 +111,15 @@ pub enum VolumeEvent {
     Reset,
     /// The nodes that replicas waited for have listed their volumes.
     Listed,
+    /// The phases of a move to the event's node.
+    MoveCopying,
+    MoveStopping,
+    MoveVerifying,
+    Moved,
+    MoveFailed,
+    MoveCancelled,
+    /// A move no longer waits for the replicas that it has stopped.
+    MoveSettled,
 }
 
 impl Allocation {
@@ -139,12 +158,18 @@ impl MountOptions {
 
     /// Whether it has a key that only the cluster reads, and neither agent nor engine.
     pub fn has_cluster_keys(&self) -> bool {
-        self.disposable || self.per_replica || self.many_writers
+        self.disposable || self.per_replica || self.many_writers || self.auto_move
     }
 
     /// Without those.
     pub fn without_cluster_keys(&self) -> Self {
-        Self { disposable: false, per_replica: false, many_writers: false, ..self.clone() }
+        Self {
+            disposable: false,
+            per_replica: false,
+            many_writers: false,
+            auto_move: false,
+            ..self.clone()
+        }
     }
 }
 

@@ -36,6 +36,7 @@ pub mod sources;
 mod replacements;
 mod system;
 mod runs;
+pub mod volume_moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -49,3 +49,13 @@ pub const PREVIEW_BRANCH_BYTES_MAX: usize = 200;
 
 /// Acknowledged tasks of a framework that are kept for `orch ps` and `orch logs`, at least.
 pub const FRAMEWORK_ENDED_TASKS_KEPT: usize = 1000;
+/// Moves of volumes that copy at a time; a project has half of them.
+pub const RUNNING_MOVES_MAX: usize = 8;
+/// Those of them from or to one node; a project has half of them.
+pub const NODE_MOVES_MAX: usize = 2;
+/// Passes that a move makes to shorten its pause.
+pub const MOVE_PASSES_MAX: usize = 8;
+/// Milliseconds that a move waits for the jobs which it has stopped to be ready again.
+pub const MOVE_READY_TIMEOUT_MS: u64 = 5 * 60 * 1000;
+/// Nodes to which a drain tries to move a volume.
+pub const DRAIN_MOVE_ATTEMPTS_MAX: usize = 3;

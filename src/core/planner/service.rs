@@ -380,7 +380,10 @@ impl<'s> ServicePass<'_, 's> {
             return;
         }
         // Its data is on that node: it stays there, or until the drain's deadline.
-        if self.pass.state.stays_with_data(self.id, self.job.spec()) {
+        let state = self.pass.state;
+        if state.stays_with_data(self.id, self.job.spec())
+            || state.node(&alloc.node).is_some_and(|node| state.resumes_on(self.id, index, node))
+        {
             return;
         }
         let others: Vec<_> = slot

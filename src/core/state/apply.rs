@@ -326,7 +326,7 @@ impl ApplyContext<'_> {
                 self.set_node_state(node, *agent_id, *state, reason)
             }
             Command::SetEligibility { node, eligible } => self.set_eligibility(node, *eligible),
-            Command::DrainNode { node, deadline } => self.drain_node(node, *deadline),
+            Command::DrainNode { node, deadline } => self.drain_node(node, *deadline, false),
             Command::RemoveNode { node } => self.remove_node(node),
             Command::Place(placements) => self.place(placements),
             Command::StopAllocs { stops } => self.stop_allocs(stops),

@@ -296,13 +296,15 @@ impl ApplyContext<'_> {
         &mut self,
         name: &NodeName,
         deadline: Option<Millis>,
+        moves_volumes: bool,
     ) -> Result<Reply, Rejected> {
         let mut node = self.require_node(name)?;
+        let moves_volumes = moves_volumes || node.drain.as_ref().is_some_and(|it| it.moves_volumes);
         node.eligible = false;
         // A new deadline counts from this request.
         let same = node.drain.filter(|drain| drain.deadline == deadline);
         let since = same.map_or(self.stamp.at, |drain| drain.since);
-        node.drain = Some(Drain { since, deadline });
+        node.drain = Some(Drain { since, deadline, moves_volumes });
         self.put_node(node, NodeChange::Draining);
         Ok(Reply::Done)
     }

@@ -259,7 +259,7 @@ impl ApplyContext<'_> {
         // A lost node must get no work if it reconnects before its host stops.
         let lost = stopped.iter().filter(|node| node.drain.is_none()).map(|node| &node.name);
         for node in lost.chain(drained) {
-            self.drain_node(node, None)?;
+            self.drain_node(node, None, false)?;
         }
         for node in old.stopping.keys().filter(|node| !new.stopping.contains_key(*node)) {
             if self.state.node(node).is_some_and(|n| n.state != NodeState::Ready && !n.eligible) {

@@ -72,6 +72,8 @@ pub enum Reply {
     Subscribed { job: JobId, epoch: u64 },
     /// The results of the first tasks of a launch; at least one.
     Launched(Vec<Result<AllocId, LaunchRefusal>>),
+    /// A move of volumes has begun.
+    Move { id: u64 },
 }
 
 /// A stored reply.

@@ -33,7 +33,7 @@ impl State {
     }
 
     /// The node on which a job's group runs; none if it has no group, or may start anywhere. The
-    /// node with its data takes precedence, since data can't move.
+    /// node with its data takes precedence.
     pub fn group_node(&self, id: &JobId, spec: &JobSpec) -> Option<&NodeName> {
         let group = spec.placement.together.as_ref()?;
         let home = |id: &JobId, job: &Arc<Job>| {

@@ -61,6 +61,7 @@ pub mod topic;
 pub mod usage;
 pub mod variable;
 pub mod volume;
+pub mod volume_move;
 pub mod zk;
 pub mod zk_settings;
 

@@ -88,6 +88,9 @@ pub struct DrainRow {
     /// Allocations that have not ended yet, those that can't move first.
     #[serde(default)]
     pub left: Vec<DrainLeft>,
+    /// The volumes that follow the drain, and have not arrived yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<crate::volume_move::DrainVolume>,
 }
 
 /// An allocation that is left on a draining node.
@@ -135,4 +138,7 @@ pub struct DrainRequest {
     /// When everything left is stopped at once, for example `10m` [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
+    /// Move all named volumes with their jobs, not only those with `move: auto`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub move_volumes: bool,
 }

@@ -90,6 +90,7 @@ impl Render for Reason {
             Self::VolumeChanged { volume } => {
                 format!("its copy of volume {volume} may be another now")
             }
+            Self::VolumeMoving { to } => format!("it moves to {to} with a volume"),
             Self::NameClaimed { name } => format!("{name} claimed"),
             Self::NameReleased { name } => format!("{name} released"),
             Self::NameShared { name, with } => format!("{name} shared with {with}"),

@@ -39,7 +39,8 @@ pub struct VolumeRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
     /// `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
-    /// its jobs wait for an operator: `missing`, `replaced`, `node_removed`.
+    /// its jobs wait for an operator: `missing`, `replaced`, `node_removed`. No job gets those of a
+    /// move: `incomplete` before its switch, `outdated` after it, `discarded` until it is removed.
     pub status: String,
     /// Whether no job depends on it.
     pub disposable: bool,
@@ -59,6 +60,12 @@ pub struct CopyRecord {
 }
 
 impl VolumeRow {
+    /// Whether a move writes it, or has left it behind.
+    pub fn is_inactive(&self) -> bool {
+        let status = self.record.as_ref().map(|record| &*record.status);
+        matches!(status, Some("incomplete" | "outdated" | "discarded"))
+    }
+
     /// Whether it is only the record of a copy that is gone.
     pub fn is_lost(&self) -> bool {
         self.record

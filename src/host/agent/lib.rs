@@ -57,6 +57,7 @@ mod session_files;
 mod session_permit;
 mod session_port;
 mod session_process_volume;
+mod session_transfer;
 mod session_volume;
 mod sessions;
 pub mod simulate;
@@ -65,6 +66,7 @@ mod runs;
 mod store;
 mod view;
 mod volume_check;
+pub mod volume_store;
 mod volumes;
 mod runtime_monitor;
 

@@ -295,6 +295,11 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    /// Its volumes, if they can be moved.
+    fn volume_store(&self) -> Option<&dyn super::volume_store::VolumeStore> {
+        None
+    }
+
     /// The owner's anonymous volumes, and if the disk is too full, the images that it has pulled.
     fn cleanup_candidates<'a>(&'a self, _: &'a TaskOwner) -> RuntimeFuture<'a, RemovableRequest> {
         Box::pin(async { Ok(RemovableRequest::default()) })

@@ -135,6 +135,7 @@ impl AgentSession {
         match request.kind {
             Some(Kind::Find(find)) => return self.find(&find.mesos_tasks).await.map(|()| 0),
             Some(Kind::Volume(volume)) => return self.volume(volume, incoming).await.map(|()| 0),
+            Some(Kind::Transfer(one)) => return self.transfer(&one, incoming).await.map(|()| 0),
             Some(Kind::NetworkCheck(_)) => return self.check_network().await.map(|()| 0),
             Some(Kind::OneOff(new)) => return self.one_off(&request.task, new, incoming).await,
             _ => {}
@@ -192,6 +193,7 @@ impl AgentSession {
                 | Kind::Logs(_)
                 | Kind::NetworkCheck(_)
                 | Kind::OneOff(_)
+                | Kind::Transfer(_)
                 | Kind::Volume(_),
             )
             | None => Err(SessionFailure("refused", "unknown session request".to_owned())),

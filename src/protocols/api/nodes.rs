@@ -18,6 +18,7 @@ use crate::model::time::Millis;
 use crate::query::node;
 use crate::state::Command;
 use crate::state::access::AccessChange;
+use crate::state::volumes::MoveChange;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_nodes, Read, Node, Cluster),
@@ -110,7 +111,11 @@ pub(super) async fn drain_node(
 ) -> Result<Indexed<NodeRow>, ProblemResponse> {
     let deadline = ask.deadline.as_deref().map(str::parse::<Millis>).transpose();
     let deadline = deadline.map_err(|error| Problem::invalid(format!("deadline: {error}")))?;
-    let command = Command::DrainNode { node: node.clone(), deadline };
+    let command = if ask.move_volumes {
+        MoveChange::Drain { node: node.clone(), deadline }.into()
+    } else {
+        Command::DrainNode { node: node.clone(), deadline }
+    };
     context.propose(&caller, key, command).await?;
     Ok(after_change(&context, &node).await?)
 }

@@ -32,6 +32,7 @@ use crate::rpc;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{OneOffRequest, SecretValue, SessionFrame, SessionRequest};
+use crate::state::volumes::VolumeWait;
 use crate::state::{Job, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] = &[route!(exec_new, Exec, Job, Project).audited()];
@@ -168,6 +169,9 @@ fn replica(
             "{name} has not been placed on a node that can run it now; see: orch status {id}"
         )));
     };
+    if let Err(wait @ VolumeWait::Moving { .. }) = home(index_of(found)) {
+        return Err(Problem::conflict(format!("{id} is {wait}; try again after that")));
+    }
     let mut alloc = (**found).clone();
     // The address stays with the replica.
     alloc.grant.address = None;

@@ -31,12 +31,12 @@ use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
 use crate::topics::Broker;
-use crate::volumes::VolumeListings;
+use crate::volumes::{VolumeListings, VolumeMoves};
 
 /// The handle of this module; clones refer to the same one.
 #[derive(Debug, Clone)]
 pub struct ServerHandle {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
 }
 
 /// State shared by the parts of this module.
@@ -56,6 +56,8 @@ pub(super) struct Inner {
     pub(super) busy_at: watch::Sender<Option<tokio::time::Instant>>,
     /// Answers of agents for the planners.
     pub(super) fetched: mpsc::Sender<ImageFetchResult>,
+    /// The same answers, for moves of volumes.
+    pub(super) fetch_results: tokio::sync::broadcast::Sender<ImageFetchResult>,
     /// The limit on sessions through this server.
     pub(super) sessions: Arc<Semaphore>,
     supervisor: Supervisor,
@@ -121,6 +123,7 @@ pub fn start(
         report_permits: Arc::new(Semaphore::new(4 * REPORTS_PER_PROPOSAL_MAX)),
         peers,
         fetched,
+        fetch_results: tokio::sync::broadcast::Sender::new(16),
         sessions,
         supervisor,
         offers,
@@ -136,6 +139,7 @@ pub fn start(
         let (inner, interval) = (handle.inner.clone(), config.rebalance_every);
         handle.supervisor().spawn(Rebalancer { inner, interval });
     }
+    handle.supervisor().spawn(VolumeMoves { consensus: consensus.clone(), agents: handle.clone() });
     handle.supervisor().spawn(VolumeListings { consensus, agents: handle.clone() });
     (handle, service)
 }

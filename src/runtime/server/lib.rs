@@ -68,4 +68,4 @@ pub use self::runs::webhooks::Webhooks;
 pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
-pub use self::volumes::found_volume;
+pub use self::volumes::{MoveError, MoveInspection, SessionOpener, found_volume, inspect_move};

@@ -92,6 +92,8 @@ pub const ORDERS_BYTES: usize = 1 << 20;
 pub const HUB_QUEUE_MAX: usize = 1024;
 /// Open sessions through one server.
 pub const SERVER_SESSIONS_MAX: usize = 1024;
+/// Milliseconds without progress after which the last pass of a move ends, and its jobs run again.
+pub const MOVE_STALL_MS: u64 = 120_000;
 /// Files that are listed of the artifacts of one step or cell; a download has all.
 pub const ARTIFACTS_LISTED_MAX: usize = 10_000;
 /// Bytes of their paths. Internal.

@@ -25,6 +25,15 @@ pub trait Agents: Send + Sync + fmt::Debug {
     fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>>;
 }
 
+impl crate::server::SessionOpener for crate::Context {
+    fn open(
+        &self,
+        request: SessionRequest,
+    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>> {
+        self.agents.open_session(request)
+    }
+}
+
 impl Agents for ServerHandle {
     fn open_session(
         &self,

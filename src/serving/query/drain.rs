@@ -5,7 +5,9 @@ use crate::model::job::JobKind;
 use crate::model::node::{Drain, Node};
 use crate::model::time::Timestamp;
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
+use crate::planner::volume_moves::{DrainedVolume, drained_volumes};
 use crate::query::unplaced::volumes;
+use crate::query::volume_move::drain_volume;
 use crate::state::{Job, State};
 use crate::view::node::{DrainLeft, DrainRow};
 use crate::view::reason::Render;
@@ -14,17 +16,28 @@ use crate::view::reason::Render;
 pub(crate) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {
     let deadline = drain.deadline.map(|deadline| drain.since + deadline);
     let on_it = state.allocs_on(&node.name).filter(|alloc| !alloc.ended());
-    let mut left: Vec<_> = on_it.map(|alloc| remaining_row(state, node, drain, alloc)).collect();
+    let volumes: Vec<_> = drained_volumes(state, node, drain.moves_volumes).collect();
+    let mut left: Vec<_> =
+        on_it.map(|alloc| remaining_row(state, (node, drain), &volumes, alloc)).collect();
     left.sort_by_key(|left| left.moves);
     DrainRow {
         since: drain.since.into(),
         deadline: deadline.map(Into::into),
         overdue: deadline.is_some_and(|deadline| deadline <= now),
         left,
+        volumes: volumes.iter().map(|one| drain_volume(state, one)).collect(),
     }
 }
 
-fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) -> DrainLeft {
+fn remaining_row(
+    state: &State,
+    (node, drain): (&Node, &Drain),
+    volumes: &[DrainedVolume<'_>],
+    alloc: &Allocation,
+) -> DrainLeft {
+    let replica = (alloc.job.clone(), alloc.index);
+    let with =
+        volumes.iter().find(|one| one.order.is_ok() && one.members.replicas.contains(&replica));
     let (moves, what) = match (&alloc.desired, state.job(&alloc.job)) {
         (Desired::Stop(reason), _) => (true, format!("is stopping: {}", reason.sentence())),
         (Desired::Run, None) => (true, "is about to be stopped".to_owned()),
@@ -37,7 +50,10 @@ fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) 
                     None => "keeps running until it ends (no deadline)".to_owned(),
                 },
             ),
-            JobKind::Service { .. } => of_service(state, node, job, alloc),
+            JobKind::Service { .. } => match with {
+                Some(one) => (true, format!("moves with volume {}", one.volume.name)),
+                None => of_service(state, node, job, alloc),
+            },
         },
     };
     let kind = state.job(&alloc.job).map(|job| job.spec_of(alloc.version).kind);

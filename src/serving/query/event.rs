@@ -143,7 +143,7 @@ fn is_failure(event: &Event) -> bool {
         | Event::AlertChanged { change: AlertEvent::Firing, .. }
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
-        | Event::VolumeChanged { change: VolumeEvent::Missing, .. }
+        | Event::VolumeChanged { change: VolumeEvent::Missing | VolumeEvent::MoveFailed, .. }
         | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
         | Event::SourceChanged { change: SourceEvent::Failed | SourceEvent::Unreachable, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,

@@ -35,6 +35,7 @@ pub mod logs;
 pub mod measurements;
 pub mod network_warnings;
 pub mod volume;
+pub mod volume_move;
 pub mod volume_warnings;
 pub mod node;
 pub mod ownership;

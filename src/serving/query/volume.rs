@@ -6,6 +6,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
+use crate::query::volume_move;
 use crate::state::volumes::{CopyId, Volume, job_in_words};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -21,6 +22,9 @@ pub fn record(
     copy: &CopyId,
     visible: &dyn Fn(&JobId) -> bool,
 ) -> Option<CopyRecord> {
+    if let Some(record) = volume_move::inactive_record(state, &copy.node, &id.copy(copy.number)) {
+        return Some(record);
+    }
     let volume = state.volumes().get(id)?;
     let known = volume.copies.get(copy)?;
     let status = state.copy_status(volume, copy);
@@ -84,7 +88,7 @@ fn uses_of(state: &State, spec: &JobSpec) -> Vec<VolumeUse> {
 /// The copies of a job's replicas, and the warnings for its status.
 pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, Vec<String>) {
     let mut rows = Vec::new();
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(volume_move::of_job(state, id));
     for mount in uses_of(state, job.spec()) {
         let Some(volume) = state.volumes().get(&mount.id) else { continue };
         let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());

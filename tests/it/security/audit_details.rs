@@ -38,6 +38,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/jobs/{name}/adopt",
     "POST /v1/login/device/finish",
     "POST /v1/login/finish",
+    "POST /v1/volumes/{name}/move",
     "PUT /v1/servers/self/program",
 ];
 

@@ -68,7 +68,7 @@ use crate::state::secrets::{Resealed, SecretChange};
 use crate::state::sources::{PreviewStep, SourceAction, SyncStep, WriteAction};
 use crate::state::topics::{TopicChange, TopicOp};
 use crate::state::variables::{VariableChange, VariableEdit};
-use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
+use crate::state::volumes::{CopyId, FoundVolume, MoveChange, VolumeChange, VolumeListing};
 use crate::state::znodes::{ZkExisting, ZkImportStep};
 
 type WriteLog = fn(&mut Log);
@@ -130,6 +130,7 @@ pub(super) fn later_commands() -> Vec<Command> {
     };
     let changes = [
         VolumeChange::Listed(listing),
+        VolumeChange::Move(MoveChange::Drain { node: node.clone(), deadline: None }),
         VolumeChange::Restored { node, volume },
         VolumeChange::Removed { id: id.clone(), copy: copy.clone() },
         VolumeChange::Reset { id, copies: vec![copy] },

@@ -225,7 +225,7 @@ pub(super) const VOLUME: &[ComposeKey] = &[
     same("driver", ""),
     same("driver_opts", ""),
     same("external", ""),
-    same("x-orch", "disposable, per_replica, writers"),
+    same("x-orch", "disposable, per_replica, writers, move"),
     none("labels", "volumes have no labels"),
 ];
 

@@ -254,7 +254,7 @@ fn named(
     {
         for (key, _, item) in extension.fields(report, "a map").iter().flat_map(Fields::each) {
             match key {
-                "disposable" | "per_replica" | "writers" => volume.copy(key, Some(item)),
+                "disposable" | "per_replica" | "writers" | "move" => volume.copy(key, Some(item)),
                 _ => notes.add("", format!("x-orch.{key} of a volume has no effect")),
             }
         }

@@ -41,6 +41,18 @@ pub const PORT_ADDRESSES_MAX: usize = 8;
 pub const VOLUMES_MAX: usize = 64;
 /// Jobs of which a volume remembers the copies; beyond that, it forgets those that are purged.
 pub const VOLUME_JOBS_KEPT: usize = 64;
+/// Volumes that move together.
+pub const MOVE_VOLUMES_MAX: usize = 64;
+/// Replicas that move with them.
+pub const MOVE_REPLICAS_MAX: usize = 128;
+/// Times that a move of volumes stops its jobs; it fails if it is interrupted each time.
+pub const MOVE_STOPS_MAX: u32 = 3;
+/// Moves of volumes that a project has in progress, or waiting for their turn.
+pub const PROJECT_MOVES_MAX: usize = 16;
+/// Ended moves of volumes that a project keeps.
+pub const PROJECT_MOVES_KEPT: usize = 20;
+/// Milliseconds for which a node keeps the outdated copy of a volume that has moved.
+pub const OUTDATED_COPY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 /// Environment variables of a task, or labels.
 pub const MAP_ENTRIES_MAX: usize = 512;
 /// Bytes of the name of an environment variable or label.

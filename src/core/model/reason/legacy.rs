@@ -225,6 +225,7 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
         | Reason::VolumeChanged { .. }
+        | Reason::VolumeMoving { .. }
         | Reason::StartsFailing { .. }
         | Reason::NodeFault { .. }
         | Reason::BudgetWarning { .. }

@@ -239,7 +239,11 @@ impl<'s> Fleet<'s> {
     ) -> Option<NodeIndex> {
         let accepts = |name: &NodeName| {
             let at = self.view.nodes.find(name)?;
-            (job.suitable.contains(at) && self.refusal(job, request, at).is_none()).then_some(at)
+            let (state, node) = (self.state, &self.view.nodes[at]);
+            let is_suitable = job.suitable.contains(at)
+                || (state.resumes_on(request.id, request.index, node)
+                    && refusal::refusal_when_empty(state, request.spec, node).is_none());
+            (is_suitable && self.refusal(job, request, at).is_none()).then_some(at)
         };
         if let Some(only) = request.only_node(self.state) {
             return accepts(only);
@@ -303,6 +307,11 @@ impl<'s> Fleet<'s> {
         refusal::size_refusal(job.spread.size, node)
             .or_else(|| job.needs_address.then(|| refusal::address_refusal(self.state, node))?)
             .or_else(|| refusal::usage_refusal(request, at, node, used, &job.spread))
+            .or_else(|| {
+                let kept = self.state.kept_for_moves(&node.name, request.id)?;
+                let free = node.resources.minus(used.resources).minus(kept);
+                free.lacks(job.spread.size).map(|resource| NodeRefusal::NoCapacity { resource })
+            })
     }
 
     pub(super) fn fits(

@@ -1,5 +1,7 @@
 //! Replicas follow their volumes, on nodes with disks that can be lost.
 
+mod moves;
+
 use std::collections::BTreeMap;
 
 use super::scheduler::explain_replica;

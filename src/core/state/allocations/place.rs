@@ -162,7 +162,8 @@ impl ApplyContext<'_> {
         let planned = row.version == current.version
             || Some(row.version) == back
             || stands_in() == Some(true);
-        if !planned || !job.active() || !node.is_schedulable() {
+        let is_open = node.is_schedulable() || self.state.resumes_on(&row.job, row.index, &node);
+        if !planned || !job.active() || !is_open {
             return None;
         }
         self.count_placement(&row.job, job.spec(), &row.node);

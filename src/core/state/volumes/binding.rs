@@ -32,6 +32,8 @@ pub enum VolumeWait {
     Split { volume: String, node: NodeName, other: NodeName },
     /// A job that is about to end still writes to it.
     InUse { volume: String, job: String },
+    /// A move copies the rest.
+    Moving { volume: String, to: NodeName },
 }
 
 impl VolumeWait {
@@ -43,6 +45,7 @@ impl VolumeWait {
             Self::Choice { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
             Self::InUse { .. } => "volume_in_use",
+            Self::Moving { .. } => "volume_moving",
         }
     }
 }
@@ -79,9 +82,12 @@ impl fmt::Display for VolumeWait {
             }
             Self::Split { volume, node, other } => write!(
                 f,
-                "volume {volume} is on {node}, and its other data on {other}; bring them together, \
-                 see: orch help volumes"
+                "volume {volume} is on {node}, and its other data on {other}; bring them together: \
+                 orch volume move {volume} --to {other}"
             ),
+            Self::Moving { volume, to } => {
+                write!(f, "waiting for the move of volume {volume} to {to}")
+            }
             Self::InUse { volume, job } => {
                 write!(f, "waiting for {job} to end, which still writes to volume {volume}")
             }
@@ -199,12 +205,13 @@ impl State {
         spec: &JobSpec,
         index: u32,
     ) -> Result<Option<&NodeName>, VolumeWait> {
+        let replica = Replica::new(id, spec, index);
         if !spec.has_local_data() || spec.kind == JobKind::System {
-            return Ok(None);
+            return self.node_during_moves(replica, None);
         }
-        let copies = self.bound_copies(Replica::new(id, spec, index))?;
+        let copies = self.bound_copies(replica)?;
         let home = || self.job(id)?.homes.get(&index).filter(|_| self.has_home(spec));
-        Ok(copies.first().map(|(_, copy)| &copy.node).or_else(home))
+        self.node_during_moves(replica, copies.first().map(|(_, copy)| &copy.node).or_else(home))
     }
 
     /// Why the replicas or steps of a job could not start now.
@@ -476,7 +483,7 @@ impl State {
                 (None, Some(volume)) if is_bound && (mount.is_per_replica || is_wiped(volume)) => {
                     self.free_number(replica, &mount, volume, node)
                 }
-                (None, _) => 0,
+                (None, _) => self.volumes.shared_number(&mount.id, node),
             };
             VolumeGrant { id: mount.id, number, writes: mount.writes, expected: None }
         };
@@ -496,11 +503,12 @@ impl State {
         let is_cache = volume.is_disposable_for(replica.job, mount);
         let is_free = |number: &u32| {
             let id = CopyId { node: node.clone(), number: *number };
-            volume.copies.get(&id).is_none_or(|copy| {
-                (is_cache || !(copy.is_disposable || copy.is_gone()))
-                    && !volume.users.get(replica.job).is_some_and(|user| user.has(&id))
-                    && !self.holders(&mount.id, &id).any(|alloc| alloc.job == *replica.job)
-            })
+            self.volumes.inactive_copy(node, &mount.id.copy(*number)).is_none()
+                && volume.copies.get(&id).is_none_or(|copy| {
+                    (is_cache || !(copy.is_disposable || copy.is_gone()))
+                        && !volume.users.get(replica.job).is_some_and(|user| user.has(&id))
+                        && !self.holders(&mount.id, &id).any(|alloc| alloc.job == *replica.job)
+                })
         };
         (0..u32::MAX).find(is_free).unwrap_or_default()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::MoveChange;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
@@ -22,6 +23,8 @@ pub enum VolumeChange {
     Removed { id: VolumeId, copy: CopyId },
     /// An operator gives up the data of copies that are gone.
     Reset { id: VolumeId, copies: Vec<CopyId> },
+    /// A move to another node.
+    Move(MoveChange),
 }
 
 /// The volumes of a node at one moment.
@@ -63,6 +66,7 @@ impl Change for VolumeChange {
             Self::Restored { .. } => "restore_volume",
             Self::Removed { .. } => "remove_volume",
             Self::Reset { .. } => "reset_volume",
+            Self::Move(_) => "move_volume",
         }
     }
 
@@ -82,6 +86,7 @@ impl Change for VolumeChange {
                 work(id)
             }
             Self::Reset { id, copies } => work(id) * copies.len() as u64,
+            Self::Move(_) => cost::ALLOCATION,
         }
     }
 
@@ -89,7 +94,11 @@ impl Change for VolumeChange {
         match self {
             Self::Listed(listing) => return context.record_listing(listing),
             Self::Restored { node, volume } => context.record_restore(node, volume),
-            Self::Removed { id, copy } => context.forget_copy(id, copy, VolumeEvent::Removed),
+            Self::Move(change) => return context.change_move(change),
+            Self::Removed { id, copy } => {
+                context.release_copy(&copy.node, id.copy(copy.number));
+                context.forget_copy(id, copy, VolumeEvent::Removed);
+            }
             Self::Reset { id, copies } => {
                 context.state.check_reset(id, copies)?;
                 copies.iter().for_each(|copy| context.reset_copy(id, copy));
@@ -139,7 +148,10 @@ impl State {
         let has_events = context.record_listing(listing).is_err() || context.events_so_far() > 0;
         let [before, after] =
             [self, &copy].map(|state| Vec::from_iter(state.volumes.on(&listing.node)));
-        has_events || before != after || self.volumes.awaited.contains(&listing.node)
+        has_events
+            || before != after
+            || self.volumes.inactive != copy.volumes.inactive
+            || self.volumes.awaited.contains(&listing.node)
     }
 }
 
@@ -180,6 +192,9 @@ impl ApplyContext<'_> {
             }
         }
         for listed in found.into_values().filter(|listed| !listed.has_driver) {
+            if self.is_inactive(node, listed) {
+                continue;
+            }
             let id = CopyId { node: node.clone(), number: listed.number };
             let volume = self.state.volumes.record(&listed.id, &listed.project, origin);
             volume.has_driver = false;
@@ -274,6 +289,7 @@ impl ApplyContext<'_> {
 
     fn record_restore(&mut self, node: &NodeName, restored: &FoundVolume) {
         let id = &restored.id;
+        self.release_copy(node, id.copy(restored.number));
         let copy = CopyId { node: node.clone(), number: restored.number };
         let lost = self.state.lost_copies(id);
         let volume = self.state.volumes.record(id, &restored.project, RecordOrigin::Placement);

@@ -1,17 +1,20 @@
 //! Named volumes: which nodes have copies of them, and which copy each replica has.
 //!
 //! A record outlives jobs and nodes. Agents hold the data; the leader records what they list
-//! (`change`). `binding` decides where a replica may run, `replicas` follows allocations, and
-//! `recovery` makes the records after an upgrade or a restore. Start at `table`.
+//! (`change`). `binding` decides where a replica may run, `replicas` follows allocations, `moves`
+//! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
+//! Start at `table`.
 
 mod binding;
 mod change;
+mod moves;
 mod recovery;
 mod replicas;
 mod table;
 
 pub use self::binding::{VolumeWait, job_in_words};
 pub use self::change::{FoundVolume, VolumeChange, VolumeListing};
+pub use self::moves::{MoveChange, MoveStep};
 pub use self::table::{
     CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,
 };

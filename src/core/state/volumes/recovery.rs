@@ -120,6 +120,7 @@ impl ApplyContext<'_> {
         }
         let saved = std::mem::replace(&mut self.state.volumes, before.volumes.clone());
         self.state.volumes.changed = self.stamp.index;
+        self.fail_moves(&|_| true, "a snapshot was restored");
         if saved_cluster != before.cluster_id {
             let ready = self
                 .state

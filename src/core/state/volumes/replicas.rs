@@ -86,6 +86,9 @@ impl ApplyContext<'_> {
         let mut grants = self.state.grants_on(Replica::new(id, spec, index), node);
         for (mount, grant) in self.state.volume_uses(spec).iter().zip(&grants) {
             let copy = CopyId { node: node.clone(), number: grant.number };
+            self.interrupt_reader(node, &mount.id.copy(grant.number));
+            let is_substitute = !mount.is_per_replica
+                && self.state.volumes.inactive_copy(node, &mount.id).is_some();
             let is_shared = self.state.holders(&mount.id, &copy).any(|alloc| alloc.job != *id);
             let volume = self.state.volumes.record(&mount.id, &id.project, RecordOrigin::Placement);
             let is_disposable = match volume.copies.get(&copy) {
@@ -103,6 +106,7 @@ impl ApplyContext<'_> {
                 copy.status = CopyStatus::New;
             }
             copy.is_disposable = is_disposable;
+            copy.is_substitute |= is_substitute;
         }
         self.state.expect_identities(&mut grants, node);
         grants

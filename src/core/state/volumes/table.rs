@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume_move::{InactiveCopy, InactiveStatus, VolumeMove};
 use crate::state::State;
 use crate::state::table::Table;
 
@@ -44,6 +45,14 @@ pub struct CopyId {
     pub number: u32,
 }
 
+impl CopyId {
+    /// The volume and the copy that a node has under a name.
+    pub fn parse(named: &VolumeId, node: &NodeName) -> (VolumeId, Self) {
+        let (id, number) = VolumeId::of_copy(&named.name, named.is_process);
+        (id, Self { node: node.clone(), number })
+    }
+}
+
 /// The data of a volume on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeCopy {
@@ -58,6 +67,9 @@ pub struct VolumeCopy {
     pub size: Option<u64>,
     /// The log index at which it was last known to exist without a listing.
     pub(super) seen: u64,
+    /// It has a further number only because an inactive copy had the first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_substitute: bool,
 }
 
 /// What is known of a copy.
@@ -179,6 +191,11 @@ pub struct VolumeTable {
     /// The log index at which an operator last changed a copy; older listings are void.
     pub(super) changed: u64,
     by_node: OrdSet<(NodeName, VolumeId)>,
+    pub(super) moves: OrdMap<u64, Arc<VolumeMove>>,
+    pub(super) last_move: u64,
+    /// The moves that have `stopped_at`.
+    pub(super) stopping: OrdSet<u64>,
+    pub(super) inactive: OrdMap<(NodeName, VolumeId), InactiveCopy>,
 }
 
 /// A row of a snapshot.
@@ -188,6 +205,9 @@ pub(crate) enum VolumeRow {
     Awaited(NodeName),
     FormerCluster(u64),
     Changed(u64),
+    Move(Arc<VolumeMove>),
+    LastMove(u64),
+    Inactive((NodeName, VolumeId), InactiveCopy),
 }
 
 impl VolumeTable {
@@ -225,6 +245,34 @@ impl VolumeTable {
     /// Whether the state comes from a snapshot of that cluster.
     pub fn is_former_cluster(&self, cluster_id: u64) -> bool {
         self.former_clusters.contains(&cluster_id)
+    }
+
+    /// The moves that are active or kept, oldest first.
+    pub fn moves(&self) -> impl DoubleEndedIterator<Item = &VolumeMove> {
+        self.moves.values().map(Arc::as_ref)
+    }
+
+    pub fn get_move(&self, id: u64) -> Option<&VolumeMove> {
+        self.moves.get(&id).map(Arc::as_ref)
+    }
+
+    pub(super) fn put_move(&mut self, one: impl Into<Arc<VolumeMove>>) {
+        let one = one.into();
+        match one.stopped_at {
+            Some(_) => self.stopping.insert(one.id),
+            None => self.stopping.remove(&one.id),
+        };
+        self.moves.insert(one.id, one);
+    }
+
+    /// The copies that moves write, or have left behind.
+    pub fn inactive_copies(&self) -> impl Iterator<Item = (&NodeName, &VolumeId, &InactiveCopy)> {
+        self.inactive.iter().map(|((node, id), copy)| (node, id, copy))
+    }
+
+    /// The one that a node has under a name.
+    pub fn inactive_copy(&self, node: &NodeName, named: &VolumeId) -> Option<&InactiveCopy> {
+        self.inactive.get(&(node.clone(), named.clone()))
     }
 
     /// The record of a volume, which is made if there is none.
@@ -294,6 +342,11 @@ impl Table for VolumeTable {
             .chain(self.awaited.iter().cloned().map(VolumeRow::Awaited))
             .chain(self.former_clusters.iter().copied().map(VolumeRow::FormerCluster))
             .chain((self.changed > 0).then_some(VolumeRow::Changed(self.changed)))
+            .chain(self.moves.values().cloned().map(VolumeRow::Move))
+            .chain((self.last_move > 0).then_some(VolumeRow::LastMove(self.last_move)))
+            .chain(
+                self.inactive.iter().map(|(at, one)| VolumeRow::Inactive(at.clone(), one.clone())),
+            )
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -306,6 +359,33 @@ impl Table for VolumeTable {
             VolumeRow::Awaited(node) => drop(self.awaited.insert(node)),
             VolumeRow::FormerCluster(id) => self.former_clusters.push(id),
             VolumeRow::Changed(index) => self.changed = index,
+            VolumeRow::Move(one) => self.put_move(one),
+            VolumeRow::LastMove(id) => self.last_move = id,
+            VolumeRow::Inactive(key, copy) => drop(self.inactive.insert(key, copy)),
+        }
+    }
+
+    fn shift_times(&mut self, by: i64) {
+        let shift = |at: &mut Timestamp| at.0 = at.0.saturating_add_signed(by);
+        for (_, mut one) in self.moves.clone() {
+            let VolumeMove { started_at, changed_at, stopped_at, .. } = Arc::make_mut(&mut one);
+            [started_at, changed_at].into_iter().chain(stopped_at).for_each(shift);
+            self.put_move(one);
+        }
+        for (key, mut copy) in self.inactive.clone() {
+            if let InactiveStatus::Outdated { since, .. } = &mut copy.status {
+                shift(since);
+                self.inactive.insert(key, copy);
+            }
+        }
+    }
+
+    /// Its volumes stay.
+    fn remove_project(&mut self, project: &ProjectName) {
+        for one in self.moves.clone().values().filter(|one| one.order.project == *project) {
+            self.discard_targets(one, &[]);
+            self.moves.remove(&one.id);
+            self.stopping.remove(&one.id);
         }
     }
 }

@@ -125,10 +125,15 @@ impl AnonymousVolumes {
         match engine.remove_volume(name, None::<RemoveVolumeOptions>).await.map_err(error) {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {
                 tracing::info!(name, "removed an anonymous volume of a purged job");
-                self.unlabelled.update(|all| all.retain(|volume| volume.name != name)).await;
+                self.forget(name).await;
             }
             Err(error) => tracing::debug!(name, %error, "can't remove an anonymous volume yet"),
         }
+    }
+
+    /// Forgets the labels of a volume that was removed.
+    pub(super) async fn forget(&self, name: &str) {
+        self.unlabelled.update(|all| all.retain(|volume| volume.name != name)).await;
     }
 
     async fn all(

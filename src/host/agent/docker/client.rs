@@ -62,6 +62,11 @@ impl Deref for Client {
 }
 
 impl Client {
+    /// The ID of the process that listens on its socket.
+    pub(super) async fn process(&self) -> Option<i32> {
+        tokio::net::UnixStream::connect(&self.socket).await.ok()?.peer_cred().ok()?.pid()
+    }
+
     /// Connects to the engine at `socket` and negotiates the API version.
     pub(super) async fn connect(socket: &str) -> Result<Self, Error> {
         let version = Arc::new(OnceLock::<String>::new());

@@ -262,6 +262,10 @@ impl Runtime for Docker {
         .boxed()
     }
 
+    fn volume_store(&self) -> Option<&dyn crate::agent::volume_store::VolumeStore> {
+        Some(self)
+    }
+
     fn volumes<'a>(
         &'a self,
         owner: &'a TaskOwner,

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 
 use procfs::FromRead as _;
 use procfs::process::Stat;
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize};
 use tokio::io::unix::AsyncFd;
 
@@ -78,6 +78,20 @@ pub(super) fn descendants(top: Pid) -> Vec<(Pid, char)> {
         }
     }
     found
+}
+
+/// Kills a shim that does not respond, with everything it has started.
+pub(super) fn kill_shim(shim: &mut tokio::process::Child) {
+    let Some(id) = shim.id().and_then(|id| i32::try_from(id).ok()) else { return };
+    // Stopped first, so that it neither exits nor starts another process while its children are
+    // listed.
+    if let Some(shim) = Pid::from_raw(id) {
+        let _ = rustix::process::kill_process(shim, Signal::STOP);
+    }
+    for child in children(id) {
+        let _ = rustix::process::kill_process_group(child, Signal::KILL);
+    }
+    let _ = shim.start_kill();
 }
 
 #[cfg(test)]

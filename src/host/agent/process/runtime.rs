@@ -23,6 +23,7 @@ use super::files::{
     self, ExecEnv, ExitRecord, RunningRecord, ShimInstruction, ShimStatus, TaskDir, TaskJob,
 };
 use super::launcher::LaunchRequest;
+use super::pid::kill_shim;
 use super::{ProcessVolumes, exec, inherited, log, pid, signal, user};
 use crate::agent::cgroup::systemd::{self, SystemdScope};
 use crate::agent::config_files;
@@ -416,20 +417,6 @@ fn chown_shared(shared: &Path, uid: u32, gid: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Kills a shim that does not respond, with everything it has started.
-fn kill_shim(shim: &mut tokio::process::Child) {
-    let Some(id) = shim.id().and_then(|id| i32::try_from(id).ok()) else { return };
-    // Stopped first, so that it neither exits nor starts another process while its children are
-    // listed.
-    if let Some(shim) = Pid::from_raw(id) {
-        let _ = rustix::process::kill_process(shim, Signal::STOP);
-    }
-    for child in pid::children(id) {
-        let _ = rustix::process::kill_process_group(child, Signal::KILL);
-    }
-    let _ = shim.start_kill();
-}
-
 fn failed(error: io::Error) -> RuntimeError {
     RuntimeError::Failed(error.to_string())
 }
@@ -597,6 +584,10 @@ impl Runtime for ProcessRuntime {
     fn find<'a>(&'a self, _: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>> {
         // Processes that run under Mesos are children of its executor and can't be adopted.
         async { Ok(Vec::new()) }.boxed()
+    }
+
+    fn volume_store(&self) -> Option<&dyn crate::agent::volume_store::VolumeStore> {
+        Some(&self.volumes)
     }
 
     fn volumes<'a>(

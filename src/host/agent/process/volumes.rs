@@ -11,19 +11,29 @@ use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{remove_tree, size_of};
+use crate::agent::launch_spec::TaskOwner;
+use crate::agent::runtime::RuntimeFuture;
 use crate::agent::sandbox::create_dir;
+use crate::agent::volume_store::{VolumeDirectory, VolumeStore, blocking};
 use crate::archive::volume_directory;
 use crate::env::disk::{replace, sync_directory};
 use crate::model::name::ProjectName;
 use crate::model::validate::is_volume_name;
 use crate::model::volume::VolumeIdentity;
-use crate::rpc::v1::EngineVolume;
+use crate::rpc::v1::{EngineVolume, TransferRequest};
 
 /// Held while an identity is read or written, so that a directory gets only one.
 static IDENTITIES: Mutex<()> = Mutex::new(());
 
 #[derive(Debug, Clone)]
 pub(crate) struct ProcessVolumes(PathBuf);
+
+/// Distinguishes a directory from others that have had its name.
+fn directory_key(path: &Path) -> io::Result<String> {
+    let facts = path.metadata()?;
+    let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    Ok(format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos()))
+}
 
 impl ProcessVolumes {
     pub(crate) fn new(data_dir: &Path) -> Self {
@@ -54,9 +64,7 @@ impl ProcessVolumes {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             text => text?,
         };
-        let facts = self.path(name).metadata()?;
-        let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-        let directory = format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos());
+        let directory = directory_key(&self.path(name))?;
         let lines = text.lines().filter_map(|line| {
             let (directory, rest) = line.split_once(' ')?;
             Some((directory, rest.split_once(' ')?))
@@ -73,11 +81,15 @@ impl ProcessVolumes {
         let project =
             last.filter(|_| project.is_empty()).map_or(project, |(_, own)| own).to_owned();
         text += &format!("{directory} {id} {project}\n");
+        self.write_identities(name, &text).map(|()| (id, project))
+    }
+
+    fn write_identities(&self, name: &str, text: &str) -> io::Result<()> {
         // The temporary name of `replace` could be the file of another volume.
         let new = self.0.join("...identity");
         replace(&new, text.as_bytes())?;
         fs::rename(new, self.identity_file(name))?;
-        sync_directory(&self.0).map(|()| (id, project))
+        sync_directory(&self.0)
     }
 
     /// Creates a volume unless it exists.
@@ -153,5 +165,41 @@ impl ProcessVolumes {
         fs::rename(self.path(name), &spare)?;
         fs::remove_file(self.identity_file(name))?;
         remove_tree(&spare)
+    }
+}
+
+impl VolumeStore for ProcessVolumes {
+    fn directory<'a>(&'a self, name: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
+        let (this, name) = (self.clone(), name.map(str::to_owned));
+        Box::pin(blocking(move || {
+            create_dir(&this.0, 0o711)?;
+            let _guard = IDENTITIES.lock();
+            let known = name.as_ref().map(|name| this.identity(name, "")).transpose()?;
+            let (_, labels) = known.unwrap_or_default();
+            Ok(VolumeDirectory { path: this.path(&name.unwrap_or_default()), labels })
+        }))
+    }
+
+    fn create_volume<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        request: &'a TransferRequest,
+    ) -> RuntimeFuture<'a, ()> {
+        let this = self.clone();
+        let TransferRequest { name, identity, labels: project, .. } = request.clone();
+        Box::pin(blocking(move || {
+            let new = this.spare(&name)?;
+            create_dir(&new, 0o700)?;
+            let identity = VolumeIdentity(identity);
+            let id = identity.id().unwrap_or_default();
+            let _guard = IDENTITIES.lock();
+            this.write_identities(&name, &format!("{} {id} {project}\n", directory_key(&new)?))?;
+            fs::rename(new, this.path(&name))
+        }))
+    }
+
+    fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        let (this, name) = (self.clone(), name.to_owned());
+        Box::pin(blocking(move || this.remove(&name)))
     }
 }

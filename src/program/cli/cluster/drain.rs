@@ -11,9 +11,11 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::NodeName;
 use crate::model::reason::legacy;
 use crate::model::time::Millis;
+use crate::observe::volume::moves::describe_plan;
 use crate::output::format::{printable, until};
-use crate::output::{Output, note};
+use crate::output::{Output, note, warn};
 use crate::view::node::{DrainLeft, DrainRequest, DrainRow, NodeRow, NodeStatus};
+use crate::view::volume_move::{DrainVolume, PlanDrain};
 
 /// Interval of status requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -23,10 +25,14 @@ const LINES_MAX: usize = 20;
 pub(crate) async fn run(
     node: &NodeName,
     deadline: Option<Millis>,
+    move_volumes: bool,
     wait: bool,
     context: &Context,
 ) -> Outcome {
-    let request = DrainRequest { deadline: deadline.map(|deadline| format!("{}ms", deadline.0)) };
+    let request = DrainRequest {
+        deadline: deadline.map(|deadline| format!("{}ms", deadline.0)),
+        move_volumes,
+    };
     let call =
         ApiCall::new(Method::POST, ["nodes", node.as_str(), "drain"]).json(&request)?.hint(HINT);
     let row: NodeRow = context.client.json(call).await?;
@@ -46,13 +52,50 @@ pub(crate) async fn run(
 /// The text for a drain that has just begun, with the replicas that can't move.
 fn format_started(node: &NodeName, status: &NodeStatus) -> String {
     let left = status.drain.as_ref().map_or(&[][..], |drain| &drain.left);
-    if left.is_empty() {
+    let volumes = status.drain.as_ref().map_or(&[][..], |drain| &drain.volumes);
+    if left.is_empty() && volumes.is_empty() {
         return format!("{node} is empty and not eligible for new work");
     }
     let stay: Vec<&DrainLeft> = left.iter().filter(|left| !left.moves).collect();
     let mut text = format!("draining {node}; see what is left with: orch node status {node}\n");
     text.push_str(&lines(&stay));
-    text
+    text + &volume_lines(volumes)
+}
+
+pub(super) fn volume_lines(volumes: &[DrainVolume]) -> String {
+    volumes.iter().map(|volume| format!("  {}\n", printable(&volume.message))).collect()
+}
+
+/// Fails if any of these can't move.
+fn check_volumes(node: &NodeName, volumes: &[DrainVolume]) -> Result<(), Failure> {
+    let stay = volumes.iter().filter(|volume| volume.to.is_none()).map(|volume| &*volume.name);
+    match Vec::from_iter(stay).join(", ").as_str() {
+        "" => Ok(()),
+        names => Err(Failure::failed(format!("these volumes stay on {node}: {names}"))
+            .hint("orch volume move NAME --to NODE")),
+    }
+}
+
+pub(super) async fn dry_run(
+    node: &NodeName,
+    move_volumes: bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    let call = ApiCall::get(["nodes", node.as_str(), "drain"]).query(&PlanDrain { move_volumes });
+    let volumes: Vec<DrainVolume> = context.client.json(call.hint(HINT).without_timeout()).await?;
+    volumes
+        .iter()
+        .flat_map(|one| &one.plan)
+        .flat_map(|plan| &plan.warnings)
+        .for_each(|it| warn(it));
+    let describe =
+        |one: &DrainVolume| one.plan.as_ref().map_or(printable(&one.message), describe_plan);
+    context.output.value(&volumes, || match &volumes[..] {
+        [] if move_volumes => format!("{node} has no named volume with data to keep"),
+        [] => format!("{node} has no volume with move: auto; for all, add --move-volumes"),
+        all => Vec::from_iter(all.iter().map(describe)).join("\n"),
+    })?;
+    check_volumes(node, &volumes)
 }
 
 fn lines(left: &[&DrainLeft]) -> String {
@@ -90,13 +133,17 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
             stopped.append(&mut unmoved);
         }
         let left: Vec<&DrainLeft> = drain.left.iter().collect();
-        if left.is_empty() {
+        if left.is_empty() && drain.volumes.is_empty() {
             return report_result(node, &status, &stopped, context);
         }
-        let now = format!("{} left on {node}:\n{}", left.len(), lines(&left));
+        let now = format!("{} left on {node}:\n{}", left.len(), lines(&left))
+            + &volume_lines(&drain.volumes);
         if now != said {
             note(now.trim_end());
             said = now;
+        }
+        if drain.volumes.iter().all(|volume| volume.to.is_none()) {
+            check_volumes(node, &drain.volumes)?;
         }
         if !drain.overdue {
             let stay = left.iter().filter(|left| !left.moves || left.alone);

@@ -58,9 +58,11 @@ enum NodeVerb {
     #[command(after_help = "Examples:
   orch node drain n1                          move what can move; the rest keeps running
   orch node drain n1 --deadline 10m --wait    stop the rest after 10 minutes
+  orch node drain n1 --move-volumes --wait    also move jobs that have volumes, with their data
 Replicas of services move as their update settings allow, by default one at a time. Batch jobs may
 finish until the deadline. System jobs stop last. End a drain with orch node eligible n1. With
---wait, the exit code is 1 if the deadline passes before everything has moved.")]
+--wait, the exit code is 1 if the deadline passes before everything has moved, or a volume that
+should move can't.")]
     Drain {
         /// The node
         #[arg(value_name = "NODE")]
@@ -71,6 +73,12 @@ finish until the deadline. System jobs stop last. End a drain with orch node eli
         /// Wait until the node is empty
         #[arg(long)]
         wait: bool,
+        /// Move all named volumes with their jobs, not only those with move: auto
+        #[arg(long)]
+        move_volumes: bool,
+        /// Only show the volumes that would move, with their sizes and pauses
+        #[arg(long, conflicts_with = "wait")]
+        dry_run: bool,
     },
     /// Remove a node that will not come back
     Remove {
@@ -119,8 +127,11 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Outcome {
                 }
             })?;
         }
-        NodeVerb::Drain { node, deadline, wait } => {
-            return drain::run(&node, deadline, wait, context).await;
+        NodeVerb::Drain { node, move_volumes, dry_run: true, .. } => {
+            drain::dry_run(&node, move_volumes, context).await?;
+        }
+        NodeVerb::Drain { node, deadline, wait, move_volumes, .. } => {
+            return drain::run(&node, deadline, move_volumes, wait, context).await;
         }
         NodeVerb::Remove { node } => {
             let call = ApiCall::new(Method::DELETE, ["nodes", node.as_str()]).hint(HINT);
@@ -263,6 +274,7 @@ fn describe(status: &NodeStatus, output: &Output) -> String {
         for left in &drain.left {
             text.push_str(&format!("  {}\n", printable(&left.message)));
         }
+        text.push_str(&drain::volume_lines(&drain.volumes));
     }
     if !status.placed.is_empty() {
         text.push('\n');

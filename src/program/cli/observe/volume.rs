@@ -1,6 +1,7 @@
-//! `orch volume`: lists, saves, restores, resets and removes the volumes on nodes.
+//! `orch volume`: lists, moves, saves, restores, resets and removes the volumes on nodes.
 
 mod lookup;
+pub(crate) mod moves;
 mod restore;
 mod save;
 
@@ -17,6 +18,7 @@ use crate::model::name::NodeName;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::output::format::{bytes, or_dash, printable};
 use crate::output::warn;
+use crate::target::ProjectFlag;
 use crate::view::time::age;
 use crate::view::volume::{
     ListVolumes, RemoveVolume, ResetVolume, VolumePage, VolumeReset, VolumeRow,
@@ -26,6 +28,7 @@ use crate::view::volume::{
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch volume ls
+  orch volume move shop_data --to n2           with its jobs, which run during the copy
   orch volume save data data.tar.gz -p shop    shop_data, by its name in the Compose file
   orch volume save --all /srv/backup -p shop
   orch volume restore shop_data data.tar.gz --node n2
@@ -51,6 +54,13 @@ enum VolumeVerb {
         name: String,
         #[command(flatten)]
         scope: VolumeScope,
+    },
+    /// Move a volume to another node, with its jobs
+    Move(moves::MoveArgs),
+    /// List the moves that are in progress, and the last ones
+    Moves {
+        #[command(flatten)]
+        project: ProjectFlag,
     },
     /// Save a volume to a file; its tasks are paused meanwhile
     Save {
@@ -110,6 +120,8 @@ fn volume_name(text: &str) -> Result<String, String> {
 pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
     match args.verb {
         VolumeVerb::Ls { scope } => list(&scope, context).await?,
+        VolumeVerb::Move(args) => moves::run(args, context).await?,
+        VolumeVerb::Moves { project } => moves::list(project.name(), context).await?,
         VolumeVerb::Save { all: Some(directory), live, scope, .. } => {
             save::all(&directory, live, &scope, context).await?;
         }
@@ -231,7 +243,8 @@ pub(crate) async fn left_on(node: &NodeName, context: &Context) -> Vec<VolumeRow
 async fn remove(names: &[String], scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
     let mut volumes = Vec::new();
     for name in names {
-        let volume = scope.existing(name, context).await?;
+        // After a move, the name alone must not stand for the copy with the data.
+        let volume = scope.find_among(name, true, context).await?.ok_or_else(|| not_found(name))?;
         scope.check_explicit(name, &volume)?;
         if !volumes.contains(&volume) {
             volumes.push(volume);

@@ -198,6 +198,9 @@ impl VolumeCatalog {
         let state = &self.state;
         let anonymous: Option<JobId> = volume.job.parse().ok();
         let (own, copy) = copy_of(volume, node);
+        if state.volumes().inactive_copy(node, &own.copy(copy.number)).is_some() {
+            return Vec::new();
+        }
         let record = state.volumes().get(&own);
         let mounts = |spec: &JobSpec, index: u32| match anonymous {
             Some(_) => volume.replica == Some(index),

@@ -3,6 +3,8 @@
 
 mod catalog;
 pub(super) mod list;
+mod moves;
 pub(super) mod single;
 
-pub(crate) const RESOURCES: crate::http::routes::Resources = &[list::ROUTES, single::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources =
+    &[list::ROUTES, moves::ROUTES, single::ROUTES];

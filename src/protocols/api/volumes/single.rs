@@ -19,6 +19,7 @@ use crate::model::node::Node;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ProjectState;
 use crate::model::volume::{VolumeId, remedies};
+use crate::model::volume_move::InactiveStatus;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::server::found_volume;
@@ -98,6 +99,24 @@ impl VolumeTarget {
         }
     }
 
+    fn inactive_status(&self) -> Option<&InactiveStatus> {
+        let named = VolumeId { name: self.volume.name.clone(), is_process: self.volume.process };
+        Some(&self.catalog.state.volumes().inactive_copy(&self.node.name, &named)?.status)
+    }
+
+    /// Refuses a copy that a move writes or removes.
+    fn check_whole(&self) -> Result<(), Problem> {
+        match self.inactive_status() {
+            None | Some(InactiveStatus::Outdated { .. }) => Ok(()),
+            Some(status) => Err(Problem::conflict(format!(
+                "volume {} on {} is the {} copy of a move; see: orch volume moves",
+                self.volume.name,
+                self.node.name,
+                <&str>::from(status)
+            ))),
+        }
+    }
+
     /// The agent knows the containers that exist, and the state those that will.
     fn check_changeable(&self) -> Result<(), Problem> {
         let (name, project, node) = (&self.volume.name, &self.project, &self.node.name);
@@ -107,6 +126,13 @@ impl VolumeTarget {
                 "project {project} is completed, and read-only; delete it first"
             )));
         }
+        let named = VolumeId { name: name.clone(), is_process: self.volume.process };
+        if self.catalog.state.volumes().moves().any(|one| one.reads(node, &named)) {
+            return Err(Problem::conflict(format!(
+                "volume {name} is being moved; wait, or: orch volume move {name} --cancel"
+            )));
+        }
+        self.check_whole()?;
         // Its replicas wait, and can't be using it.
         let (id, copy) = copy_of(&self.volume, node);
         let is_gone = self.catalog.state.lost_copies(&id).contains(&copy);
@@ -222,14 +248,15 @@ pub(crate) async fn remove_volume(
         ))
         .into());
     }
-    if catalog.state.format() >= FOURTH && volume.job.is_empty() {
+    let is_inactive = catalog.state.volumes().inactive_copy(&node, &id.copy(copy.number)).is_some();
+    if is_inactive || (catalog.state.format() >= FOURTH && volume.job.is_empty()) {
         context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// The recorded copies on a node that have this name, and are the project's.
-fn own_records(
+pub(super) fn own_records(
     catalog: &VolumeCatalog,
     caller: &Caller,
     project: &ProjectName,
@@ -318,6 +345,7 @@ pub(crate) async fn save_volume(
     let slot = context.stream_slot(&caller)?;
     let named = (name, query.project, query.node, query.process);
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
+    target.check_whole()?;
     if target.catalog.is_replaced(&target.volume, &target.node.name) {
         let (name, node) = (&target.volume.name, &target.node.name);
         let detail = format!("volume {name} on {node} is not the one with its data");
@@ -362,6 +390,10 @@ pub(crate) async fn restore_volume(
         target.check_new(&caller)?;
     }
     target.check_changeable()?;
+    if !target.volume.job.is_empty() && target.inactive_status().is_some() {
+        let why = format!("volume {name} is outdated there; restore it on the node of its service");
+        return Err(Problem::conflict(why).into());
+    }
     if target.volume.has_driver || (!replaced && target.catalog.has_driver(&name)) {
         return Err(Problem::conflict(format!(
             "volume {name} has a driver or driver_opts, so that its contents can't be replaced; \

@@ -83,7 +83,7 @@ pub(crate) struct SessionTicket {
 }
 
 /// An agent's answer about the images of a replacement, for the planners.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ImageFetchResult {
     pub(crate) on: NodeImages,
     pub(crate) outcome: Result<(), String>,

@@ -10,6 +10,7 @@ use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::Millis;
+use crate::planner::volume_moves::drained_volumes;
 use crate::rpc::v1::leave_request::Step;
 use crate::rpc::v1::{LeaveReply, LeaveRequest};
 use crate::state::{Command, State};
@@ -36,7 +37,10 @@ pub(crate) async fn handle(
         };
         let Some(command) = next_command(&state, node, step, Millis(request.deadline_millis))
         else {
-            let remaining = state.allocs_on(&name).filter(|alloc| !alloc.ended()).count() as u64;
+            let allocs = state.allocs_on(&name).filter(|alloc| !alloc.ended());
+            let all = node.drain.as_ref().is_some_and(|drain| drain.moves_volumes);
+            let volumes = drained_volumes(&state, node, all).filter(|one| one.order.is_ok());
+            let remaining = (allocs.count() + volumes.count()) as u64;
             return Ok(LeaveReply { registered: true, ineligible: !node.eligible, remaining });
         };
         consensus.propose(command.into()).await.map_err(from_propose)?;

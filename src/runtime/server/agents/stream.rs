@@ -325,8 +325,10 @@ impl AgentReader {
                 let mut why = answer.error;
                 why.truncate(why.floor_char_boundary(MESSAGE_BYTES_MAX));
                 let outcome = if why.is_empty() { Ok(()) } else { Err(why) };
+                let result = ImageFetchResult { on, outcome };
+                let _ = self.inner.fetch_results.send(result.clone());
                 // If the queue is full, the fetch is requested again.
-                let _ = self.inner.fetched.try_send(ImageFetchResult { on, outcome });
+                let _ = self.inner.fetched.try_send(result);
                 Ok(())
             }
             from_agent::Message::Goodbye(_) => {

@@ -244,6 +244,9 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
             }
             ClusterName::parse(NameKind::Volume, &volume.name).map(|_| node)
         }
+        Some(v1::session_request::Kind::Transfer(transfer)) => {
+            ClusterName::parse(NameKind::Volume, &transfer.name).map(|_| node)
+        }
         Some(v1::session_request::Kind::Files(files)) => {
             if files.path.is_empty() || files.path.len() > FILE_PATH_BYTES_MAX {
                 Err(format!("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes"))
@@ -267,7 +270,13 @@ fn concerns_node(request: &v1::SessionRequest) -> bool {
     use v1::session_request::Kind;
     matches!(
         request.kind,
-        Some(Kind::Find(_) | Kind::NetworkCheck(_) | Kind::OneOff(_) | Kind::Volume(_))
+        Some(
+            Kind::Find(_)
+                | Kind::NetworkCheck(_)
+                | Kind::OneOff(_)
+                | Kind::Transfer(_)
+                | Kind::Volume(_)
+        )
     )
 }
 
@@ -306,6 +315,8 @@ pub(crate) fn comes_from_agents(frame: &v1::SessionFrame) -> bool {
                 | Frame::File(_)
                 | Frame::Found(_)
                 | Frame::Volumes(_)
+                | Frame::Facts(_)
+                | Frame::PassStatus(_)
                 | Frame::Exit(_)
                 | Frame::Error(_)
         )

@@ -103,6 +103,12 @@ pub const RULES: &[BuiltinRule] = {
             State(jobs::missing_volumes),
             "a job waits for a volume whose data is gone",
         ),
+        warning(
+            "VolumeMoveFailed",
+            0,
+            State(jobs::failed_moves),
+            "the move of a volume has failed, or makes no progress",
+        ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
         warning(

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::SessionOpener;
 use crate::ServerHandle;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -176,8 +177,7 @@ impl VolumeListings {
         if has_containers || has_processes {
             let request =
                 VolumeRequest { sizes, process: !has_containers, ..VolumeRequest::default() };
-            let listed = timeout(RESPONSE_TIMEOUT, self.list(&node.name, request)).await;
-            volumes = listed.map_err(|error| error.to_string())??;
+            volumes = list(&self.agents, &node.name, request).await?;
         }
         let state = self.state();
         let volumes = recorded(&state, &node.name, volumes);
@@ -197,21 +197,21 @@ impl VolumeListings {
         let copies = state.volumes().on(&node.name).flat_map(|(_, volume)| volume.on(&node.name));
         Ok(copies.map(|(_, copy)| if copy.is_gone() { MISSING_INTERVAL } else { INTERVAL }).min())
     }
+}
 
-    async fn list(
-        &self,
-        node: &NodeName,
-        request: VolumeRequest,
-    ) -> Result<Vec<EngineVolume>, String> {
-        let kind = Some(Kind::Volume(request));
-        let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
-        let mut session =
-            self.agents.open_session(request).await.map_err(|error| error.to_string())?;
-        match session.from.recv().await.and_then(|frame| frame.frame) {
-            Some(Frame::Volumes(list)) => Ok(list.volumes),
-            Some(Frame::Error(error)) => Err(error.message),
-            _ => Err("no response from its agent".to_owned()),
-        }
+pub(super) async fn list(
+    agents: &dyn SessionOpener,
+    node: &NodeName,
+    request: VolumeRequest,
+) -> Result<Vec<EngineVolume>, String> {
+    let kind = Some(Kind::Volume(request));
+    let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
+    let mut session = agents.open(request).await.map_err(|error| error.to_string())?;
+    let first = timeout(RESPONSE_TIMEOUT, session.from.recv()).await;
+    match first.ok().flatten().and_then(|frame| frame.frame) {
+        Some(Frame::Volumes(list)) => Ok(list.volumes),
+        Some(Frame::Error(error)) => Err(error.message),
+        _ => Err("no response from its agent".to_owned()),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::state::networks::NetworkChange;
 use crate::state::pools::PoolChange;
 use crate::state::proxies::ProxyChange;
 use crate::state::sources::{SourceAction, SourceChange};
-use crate::state::volumes::VolumeChange;
+use crate::state::volumes::{MoveChange, VolumeChange};
 use crate::view::preview::PreviewSettings;
 
 impl AuditDetails for StepChange {
@@ -42,8 +42,13 @@ impl AuditDetails for VolumeChange {
             Self::Reset { id, copies } => {
                 json!({ "volume": id.name, "nodes": Vec::from_iter(copies.iter().map(|copy| &copy.node)) })
             }
+            Self::Move(MoveChange::Drain { node, deadline }) => {
+                json!({ "node": node, "deadline": deadline.map(|it| it.to_string()), "move_volumes": true })
+            }
             // Path and query say all, or no request proposes it.
-            Self::Listed(_) | Self::Restored { .. } | Self::Removed { .. } => Value::Null,
+            Self::Listed(_) | Self::Restored { .. } | Self::Removed { .. } | Self::Move(_) => {
+                Value::Null
+            }
         }
     }
 }

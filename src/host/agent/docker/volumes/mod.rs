@@ -1,7 +1,8 @@
 //! Lists, saves, restores and removes the engine's volumes for `orch volume`.
 //!
-//! Never opens a volume's directory, which an agent in a container or without root can't reach: the
-//! engine copies files from and to a container that mounts the volume, and is never started.
+//! Only a move (`store`) opens a volume's directory, which an agent in a container or without root
+//! can't reach. Otherwise the engine copies files from and to a container that mounts the volume,
+//! and is never started.
 //!
 //! Start at [`VolumeOperation`].
 
@@ -9,6 +10,7 @@ mod list;
 mod operation;
 mod restore;
 mod save;
+mod store;
 
 pub(crate) use self::operation::VolumeOperation;
 pub(crate) use self::save::ChannelWriter;

@@ -105,8 +105,13 @@ impl VolumeOperation {
         self.remove_locked().await
     }
 
-    /// The engine keeps a volume as long as a container has it, even one that has ended.
     pub(super) async fn remove_locked(&self) -> Result<(), RuntimeError> {
+        self.remove_containers().await?;
+        self.engine().call(Method::DELETE, &format!("/volumes/{}", self.name), String::new()).await
+    }
+
+    /// The engine keeps a volume as long as a container has it, even one that has ended.
+    pub(crate) async fn remove_containers(&self) -> Result<(), RuntimeError> {
         for task in self.check_unused().await? {
             if let Some(output) = &self.output {
                 output.flush(task).await;
@@ -116,7 +121,7 @@ impl VolumeOperation {
                 Err(error) => return Err(error),
             }
         }
-        self.engine().call(Method::DELETE, &format!("/volumes/{}", self.name), String::new()).await
+        Ok(())
     }
 
     /// Creates a container of an empty image that mounts `source`, or else a temporary volume.

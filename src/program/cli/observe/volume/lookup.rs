@@ -68,16 +68,26 @@ impl VolumeScope {
         }
     }
 
-    /// The only volume with a name.
+    /// The only volume with a name. The inactive copy of a move needs `--node`.
     pub(super) async fn find(
         &self,
         name: &str,
+        context: &Context,
+    ) -> Result<Option<VolumeRow>, Failure> {
+        self.find_among(name, self.node.is_some(), context).await
+    }
+
+    pub(super) async fn find_among(
+        &self,
+        name: &str,
+        with_inactive: bool,
         context: &Context,
     ) -> Result<Option<VolumeRow>, Failure> {
         let found = self.list(Some(name), false, context).await?;
         // Another node may have an outdated copy.
         self.check_complete(&found)?;
         let mut rows = found.items;
+        rows.retain(|row| with_inactive || !row.is_inactive());
         if rows.iter().any(|row| row.name == name) {
             rows.retain(|row| row.name == name);
         }

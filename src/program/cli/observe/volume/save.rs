@@ -58,7 +58,8 @@ pub(super) async fn all(
     scope: &VolumeScope,
     context: &Context,
 ) -> Result<(), Failure> {
-    let found = scope.list(None, false, context).await?;
+    let mut found = scope.list(None, false, context).await?;
+    found.items.retain(|volume| !volume.is_inactive());
     std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
     let (mut saved, total) = (Vec::new(), found.items.len());
     interruptible(async {

@@ -14,6 +14,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Millis;
+use crate::model::volume_move::MovePhase;
 use crate::planner::dependencies::waits_for;
 use crate::planner::progress::{awaited_set_size, progress};
 use crate::planner::{PlanInputs, PlanScope, desired_replicas, plan};
@@ -28,6 +29,9 @@ use crate::view::reason::Render as _;
 /// A crash loop is this number of failures of one replica within `LOOP_WINDOW`.
 const LOOP_FAILURES: usize = 3;
 const LOOP_WINDOW: Millis = Millis::from_secs(600);
+/// The time without progress after which a move has an alert, and for which a failed one has it.
+const MOVE_STALLED: Millis = Millis::from_secs(900);
+const MOVE_FAILURE_SHOWN: Millis = Millis::from_secs(3600);
 /// The time without a failure after which a crash loop can be over.
 const LOOP_QUIET: Millis = Millis::from_secs(300);
 /// How long a replica of a failing job has to be ready to count, since each restart is for a moment.
@@ -378,6 +382,27 @@ pub(super) fn anomalies(input: &RuleInput) -> Vec<Condition> {
         }
     }
     found
+}
+
+pub(super) fn failed_moves(input: &RuleInput) -> Vec<Condition> {
+    let all = input.state.volumes().moves();
+    let latest: BTreeMap<_, _> =
+        all.map(|one| ((&one.order.volume.name, &one.order.from), one)).collect();
+    let each = latest.into_iter().filter_map(|((name, from), one)| {
+        let what = match (one.phase, input.now.since(one.changed_at)) {
+            (MovePhase::Failed, age) if age < MOVE_FAILURE_SHOWN => "has failed",
+            (phase, age) if phase.is_open() && age > MOVE_STALLED => "makes no progress",
+            _ => return None,
+        };
+        let why = one.error.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let condition = Condition::of_project(&one.order.project).with("volume", name);
+        Some(condition.with("from", from.as_str()).describe(
+            &format!("the move of volume {name} from {from} to {} {what}{why}", one.order.to),
+            "The data is still on the old node; remove the cause, or choose another node",
+            &format!("orch volume moves --project {}", one.order.project),
+        ))
+    });
+    each.collect()
 }
 
 pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {

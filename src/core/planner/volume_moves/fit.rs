@@ -1,0 +1,68 @@
+//! Whether the replicas of a move could start on its new node.
+
+use crate::model::job::JobSpec;
+use crate::model::name::JobId;
+use crate::model::volume_move::{MoveMembers, MoveOrder};
+use crate::scheduler::{Fleet, NodeRefusal, PlacementRequest, PreparedNodes, refusal_when_empty};
+use crate::state::State;
+use crate::state::volumes::job_in_words;
+
+fn refused(order: &MoveOrder, job: &JobId, why: &NodeRefusal) -> String {
+    let job = job_in_words(job, &order.project);
+    format!("{job} can't run on {} ({why}); change that, or choose another node", order.to)
+}
+
+/// Checks the new node as if it were empty, also for jobs that don't run now.
+pub fn check_suitable(
+    state: &State,
+    order: &MoveOrder,
+    members: &MoveMembers,
+) -> Result<(), String> {
+    let to = &order.to;
+    let Some(node) = state.node(to).filter(|node| node.eligible && node.blocking_fault().is_none())
+    else {
+        return Err(format!("node {to} is not eligible for new work; see: orch node status {to}"));
+    };
+    members.jobs().into_iter().try_for_each(|id| {
+        let mut parts = state.job(id).into_iter().flat_map(|job| job.spec().parts());
+        let why = parts.find_map(|spec| refusal_when_empty(state, spec, node));
+        why.map_or(Ok(()), |why| Err(refused(order, id, &why)))
+    })
+}
+
+/// Also places the replicas of services there, on trial. They must not have been stopped yet.
+pub fn check_fit(state: &State, order: &MoveOrder, members: &MoveMembers) -> Result<(), String> {
+    check_suitable(state, order, members)?;
+    let jobs = members.jobs();
+    let alone = |spec: &JobSpec| {
+        let mut spec = spec.clone();
+        spec.placement.together = None;
+        spec.placement.with.retain(|other| !jobs.contains(other));
+        spec
+    };
+    let replicas = state.moved_services(members).map(|(id, index, spec)| (id, index, alone(spec)));
+    let replicas: Vec<_> = replicas.collect();
+    let mut fleet = Fleet::new(state);
+    for (id, index, spec) in &replicas {
+        let request = PlacementRequest {
+            id,
+            version: state.job(id).map_or(0, |job| job.current().version),
+            spec,
+            index: *index,
+            node: Some(&order.to),
+            previous: state.live_in(id, *index).next().map(|alloc| &**alloc),
+            failed: None,
+            refused: None,
+            prepared: PreparedNodes::default(),
+            now: state.stamp().at,
+            step: None,
+        };
+        let refusals = fleet.place_after(&request).err();
+        match refusals.as_ref().and_then(|refusals| refusals.most_frequent()) {
+            // It waits on any node.
+            None | Some(NodeRefusal::Volume(_)) => {}
+            Some(why) => return Err(refused(order, id, why)),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,10 @@
+//! Decides about moves of volumes: which ones copy now, when their replicas stop, whether those fit
+//! on the new node (`fit`), and which moves a drain needs (`drain`). Start at `steps`.
+
+mod drain;
+mod fit;
+mod steps;
+
+pub use self::drain::{DrainedVolume, drained_volumes};
+pub use self::fit::{check_fit, check_suitable};
+pub use self::steps::{copying_moves, is_caught_up, plan_moves};

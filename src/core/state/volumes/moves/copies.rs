@@ -1,0 +1,209 @@
+//! The copies of a move: their names on the new node, the switch, and the inactive ones.
+
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::limits::OUTDATED_COPY_KEPT_MS;
+use crate::model::name::NodeName;
+use crate::model::node::NodeState;
+use crate::model::time::{Millis, Timestamp};
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume_move::{InactiveCopy, InactiveStatus, MovedVolume, VolumeMove};
+use crate::state::volumes::{CopyId, FoundVolume, VolumeCopy, VolumeTable};
+use crate::state::{ApplyContext, State, cost};
+
+impl VolumeTable {
+    /// The copy that replicas share on a node: never an inactive one, and the same after that is gone.
+    pub(in crate::volumes) fn shared_number(&self, id: &VolumeId, node: &NodeName) -> u32 {
+        let first = self.get(id).and_then(|volume| volume.on(node).next());
+        let first = first.filter(|(_, known)| known.is_substitute).map(|(copy, _)| copy.number);
+        let is_free = |number: &u32| self.inactive_copy(node, &id.copy(*number)).is_none();
+        first.or_else(|| (0..u32::MAX).find(is_free)).unwrap_or_default()
+    }
+
+    /// Gives up what a move has written, except `kept`.
+    pub(in crate::volumes) fn discard_targets(&mut self, one: &VolumeMove, kept: &[MovedVolume]) {
+        for copy in one.copies.iter().filter(|copy| kept.iter().all(|it| it.target != copy.target))
+        {
+            let known = self.inactive.get_mut(&(one.order.to.clone(), copy.target.clone()));
+            if let Some(known) = known.filter(|it| it.status == InactiveStatus::Incomplete(one.id))
+            {
+                known.status = InactiveStatus::Discarded;
+            }
+        }
+    }
+}
+
+impl State {
+    /// The name that a copy gets on a node, in the move `own`, which has `taken` others.
+    ///
+    /// # Errors
+    /// The node has another copy, and its replicas would share that.
+    pub fn move_target(
+        &self,
+        source: &VolumeId,
+        node: &NodeName,
+        own: Option<u64>,
+        taken: &[MovedVolume],
+    ) -> Result<VolumeId, String> {
+        let (id, number) = VolumeId::of_copy(&source.name, source.is_process);
+        let volume = self.volumes.get(&id);
+        let is_free = |number: &u32| {
+            let status = self.volumes.inactive_copy(node, &id.copy(*number)).map(|it| &it.status);
+            let copy = CopyId { node: node.clone(), number: *number };
+            volume.is_none_or(|volume| !volume.copies.contains_key(&copy))
+                && taken.iter().all(|other| other.target != id.copy(*number))
+                && !matches!(status, Some(InactiveStatus::Incomplete(other)) if Some(*other) != own)
+        };
+        let jobs = volume.iter().flat_map(|one| one.users.keys()).filter_map(|job| self.job(job));
+        let mut mounts = jobs.flat_map(|job| self.mounts_of(job.spec(), &id)).flatten();
+        let is_numbered = number > 0 || mounts.any(|how| how.per_replica);
+        let mut numbers = 0..if is_numbered { u32::MAX } else { 1 };
+        numbers.find(is_free).map(|number| id.copy(number)).ok_or_else(|| {
+            format!(
+                "{node} has another copy of volume {0}; choose another node, or delete its data: \
+                 orch volume rm {0} --node {node}",
+                id.name
+            )
+        })
+    }
+
+    /// When an outdated copy is removed; none while the copy that replaced it is not known to be there.
+    pub fn outdated_until(&self, named: &VolumeId, copy: &InactiveCopy) -> Option<Timestamp> {
+        let InactiveStatus::Outdated { since, node, current, is_anonymous } = &copy.status else {
+            return None;
+        };
+        self.node(node).filter(|node| node.state == NodeState::Ready)?;
+        let volume = self.volumes.get(&VolumeId::of_copy(&named.name, named.is_process).0);
+        let mut copies = volume.into_iter().flat_map(|volume| volume.on(node));
+        (*is_anonymous || copies.any(|(_, one)| !one.is_gone() && one.identity == *current))
+            .then(|| *since + Millis(OUTDATED_COPY_KEPT_MS))
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Records the copies that the new node is about to have. One that an earlier attempt or move
+    /// has left there is continued.
+    pub(super) fn reserve_targets(
+        &mut self,
+        one: &mut VolumeMove,
+        sources: &[(VolumeId, VolumeIdentity)],
+    ) -> Result<(), String> {
+        let to = &one.order.to;
+        let mut copies: Vec<MovedVolume> = Vec::new();
+        for (source, source_identity) in sources.iter().cloned() {
+            let target = self.state.move_target(&source, to, Some(one.id), &copies)?;
+            let seed =
+                format!("{} {} {} {}", self.state.cluster_id, self.stamp.at.0, one.id, target.name);
+            let target_identity = match self.state.volumes.inactive_copy(to, &target) {
+                Some(known) if known.status == InactiveStatus::Discarded => {
+                    return Err(format!(
+                        "{to} is still removing an earlier copy of {}",
+                        target.name
+                    ));
+                }
+                Some(known) => known.identity.clone(),
+                None => VolumeIdentity::assigned(&format!("{:016x}", xxh3_64(seed.as_bytes()))),
+            };
+            copies.push(MovedVolume { source, source_identity, target, target_identity });
+        }
+        self.state.volumes.discard_targets(one, &copies);
+        for MovedVolume { target, target_identity: identity, .. } in copies.iter().cloned() {
+            let copy = InactiveCopy { identity, status: InactiveStatus::Incomplete(one.id) };
+            self.state.volumes.inactive.insert((to.clone(), target), copy);
+        }
+        one.copies = copies;
+        Ok(())
+    }
+
+    /// Makes the new copies the current ones, and the old ones outdated.
+    pub(super) fn switch_copies(&mut self, one: &VolumeMove) -> Result<(), String> {
+        let (from, to) = (&one.order.from, &one.order.to);
+        let table = &mut self.state.volumes;
+        for copy in &one.copies {
+            let status = table.inactive_copy(to, &copy.target).map(|known| &known.status);
+            let (id, old) = CopyId::parse(&copy.source, from);
+            let known = table.get(&id).and_then(|volume| volume.copies.get(&old));
+            let is_same = known.is_some_and(|it| !it.is_replaced_by(&copy.source_identity));
+            if status != Some(&InactiveStatus::Incomplete(one.id))
+                || (one.members.volumes.contains(&copy.source) && !is_same)
+            {
+                return Err(format!("volume {} was replaced during the move", copy.source.name));
+            }
+        }
+        for copy in &one.copies {
+            self.work.add_each(table.inactive.len(), cost::SCAN);
+            table.inactive.remove(&(to.clone(), copy.target.clone()));
+            table.mark_outdated(one, copy, self.stamp.at);
+            let (id, old) = CopyId::parse(&copy.source, from);
+            let (_, new) = CopyId::parse(&copy.target, to);
+            let Some(known) = table.copy_mut(&id, &old).cloned() else { continue };
+            let identity = copy.target_identity.clone();
+            *table.add_copy(&id, &one.order.project, &new) =
+                VolumeCopy { identity, seen: self.stamp.index, ..known };
+            table.get_mut(&id).into_iter().for_each(|volume| volume.reassign(&old, &new, |_| true));
+            table.remove_copy(&id, &old);
+        }
+        table.changed = self.stamp.index;
+        for (id, index) in &one.members.replicas {
+            let Ok(mut job) = self.require_job(id) else { continue };
+            self.work.add(cost::JOB);
+            let nodes = job.homes.get_mut(index).into_iter().chain(job.volume_nodes.get_mut(index));
+            nodes.filter(|node| *node == from).for_each(|node| *node = to.clone());
+            self.state.put_job(id.clone(), Arc::new(job));
+        }
+        Ok(())
+    }
+
+    /// Whether a listed volume without a record is an inactive copy, also on the disk of a node
+    /// that had another name.
+    pub(in crate::volumes) fn is_inactive(
+        &mut self,
+        node: &NodeName,
+        listed: &FoundVolume,
+    ) -> bool {
+        let key = (node.clone(), listed.id.copy(listed.number));
+        let (all, nodes) = (&mut self.state.volumes.inactive, &self.state.nodes);
+        if all.get(&key).is_some_and(|known| !known.identity.differs_from(&listed.identity)) {
+            return true;
+        }
+        all.remove(&key);
+        self.work.add_each(all.len(), cost::SCAN);
+        let same = all.iter().find(|((_, id), known)| {
+            *id == key.1 && known.identity.is_assigned() && known.identity == listed.identity
+        });
+        let Some((former, known)) = same.map(|(at, known)| (at.clone(), known.clone())) else {
+            return false;
+        };
+        if !nodes.contains_key(&former.0) {
+            all.remove(&former);
+            all.insert(key, known);
+        }
+        true
+    }
+}
+
+impl VolumeTable {
+    /// Also lets the copies that earlier moves have left depend on the new one.
+    fn mark_outdated(&mut self, one: &VolumeMove, moved: &MovedVolume, since: Timestamp) {
+        let outdated = |since| InactiveStatus::Outdated {
+            since,
+            node: one.order.to.clone(),
+            current: moved.target_identity.clone(),
+            is_anonymous: !one.members.volumes.contains(&moved.source),
+        };
+        let base = |copy: &VolumeId| VolumeId::of_copy(&copy.name, copy.is_process).0;
+        for (key, known) in &self.inactive.clone() {
+            if let InactiveStatus::Outdated { since, node, current, .. } = &known.status
+                && (node, current) == (&one.order.from, &moved.source_identity)
+                && base(&key.1) == base(&moved.source)
+            {
+                let known = InactiveCopy { status: outdated(*since), ..known.clone() };
+                self.inactive.insert(key.clone(), known);
+            }
+        }
+        let old = InactiveCopy { identity: moved.source_identity.clone(), status: outdated(since) };
+        self.inactive.insert((one.order.from.clone(), moved.source.clone()), old);
+    }
+}

@@ -1,0 +1,15 @@
+//! Moves of volumes: copying, stopping, verifying, switched.
+//!
+//! Until the switch, the records name only the old copy, and afterwards only the new one. The other
+//! is an inactive copy, which nothing that places replicas can choose. A switch needs the epoch in
+//! which the replicas were stopped, and whatever lets one run again ends that epoch.
+//!
+//! `members` finds what moves together, `placement` says where its replicas may run meanwhile, and
+//! `copies` keeps the inactive copies. Start at `change`.
+
+mod change;
+mod copies;
+mod members;
+mod placement;
+
+pub use self::change::{MoveChange, MoveStep};

@@ -1,0 +1,71 @@
+//! Where replicas may run from their stop by a move until they are ready again.
+
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::{Node, NodeState};
+use crate::model::resources::Resources;
+use crate::model::volume::VolumeId;
+use crate::model::volume_move::VolumeMove;
+use crate::state::State;
+use crate::state::volumes::VolumeWait;
+use crate::state::volumes::binding::Replica;
+
+impl State {
+    /// The moves whose replicas are stopped, or not ready yet.
+    pub(super) fn stopping_moves(&self) -> impl Iterator<Item = &VolumeMove> {
+        let ids = (!self.volumes.stopping.is_empty()).then(|| self.volumes.stopping.iter());
+        ids.into_iter().flatten().filter_map(|id| self.volumes.get_move(*id))
+    }
+
+    /// The node of a replica, if `bound` is that of its own data.
+    pub(in crate::volumes) fn node_during_moves<'s>(
+        &'s self,
+        replica: Replica<'_>,
+        mut bound: Option<&'s NodeName>,
+    ) -> Result<Option<&'s NodeName>, VolumeWait> {
+        for one in self.stopping_moves().filter(|_| replica.spec.kind != JobKind::System) {
+            let is_member = one.members.replicas.contains(&(replica.job.clone(), replica.slot));
+            let shared = one.members.volumes.iter().find(|copy| {
+                let (id, _) = VolumeId::of_copy(&copy.name, copy.is_process);
+                bound.is_none_or(|node| *node == one.order.from)
+                    && !self.mounts_of(replica.spec, &id).is_empty()
+            });
+            let volume = shared.or(is_member.then_some(&one.order.volume));
+            if let Some(volume) = volume.filter(|_| one.phase.is_paused()) {
+                let (volume, to) = (volume.name.clone(), one.order.to.clone());
+                return Err(VolumeWait::Moving { volume, to });
+            }
+            bound = bound.or(is_member.then(|| one.data_node()));
+        }
+        Ok(bound)
+    }
+
+    /// Whether a move has stopped a replica that starts on this node now, even if that gets no new
+    /// work: otherwise a move that fails during a drain would leave it without any node.
+    pub fn resumes_on(&self, job: &JobId, index: u32, node: &Node) -> bool {
+        let due = node.drain.as_ref().and_then(|drain| Some(drain.since + drain.deadline?));
+        node.state == NodeState::Ready
+            && due.is_none_or(|due| due > self.stamp().at)
+            && self.stopping_moves().any(|one| {
+                *one.data_node() == node.name
+                    && one.members.replicas.contains(&(job.clone(), index))
+            })
+    }
+
+    /// The capacity of a node that a job has to leave to stopped replicas, which may start on either
+    /// node of their move.
+    pub fn kept_for_moves(&self, node: &NodeName, job: &JobId) -> Option<Resources> {
+        let here = || {
+            self.stopping_moves().filter(|one| {
+                one.data_node() == node || (one.phase.is_paused() && one.order.to == *node)
+            })
+        };
+        if self.volumes.stopping.is_empty() || here().any(|one| one.members.jobs().contains(job)) {
+            return None;
+        }
+        let replicas = here().flat_map(|one| self.moved_services(&one.members));
+        let absent = replicas
+            .filter(|(id, index, _)| self.live_in(id, *index).all(|alloc| alloc.node != *node));
+        absent.map(|(.., spec)| JobSpec::reserved(spec)).reduce(Resources::plus)
+    }
+}

@@ -1,0 +1,91 @@
+//! The engine's volumes as directories of this host, for moves.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use bollard::models::VolumeCreateRequest;
+use http::Method;
+use serde_json::Value;
+
+use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
+use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
+use crate::agent::launch_spec::TaskOwner;
+use crate::agent::runtime::{RuntimeError, RuntimeFuture};
+use crate::agent::volume_store::{VolumeDirectory, VolumeStore, no_access};
+use crate::model::volume::VolumeIdentity;
+use crate::rpc::v1::TransferRequest;
+
+impl Docker {
+    /// The engine's directory. An agent in a container, or with the socket of another host, may have
+    /// other data under that path.
+    async fn local_root(&self) -> Result<PathBuf, RuntimeError> {
+        let info: Value = self.engine.get("/info").await?;
+        let root = info["DockerRootDir"].as_str().unwrap_or_default();
+        let inode =
+            |path: &str| std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+        let is_local = match std::fs::read_to_string(Path::new(root).join("engine-id")) {
+            Ok(id) if info["ID"] == id.trim() => true,
+            // Podman, and Docker before release 23, have no such file.
+            _ => {
+                let seen = self.engine.process().await.map(|id| format!("/proc/{id}/root{root}"));
+                let host = rustix::system::uname();
+                info["Name"].as_str() == host.nodename().to_str().ok()
+                    && seen.and_then(|path| inode(&path)).is_some_and(|it| Some(it) == inode(root))
+            }
+        };
+        is_local.then(|| root.into()).ok_or_else(|| {
+            no_access(&format!("its agent can't reach the engine's directory {root}"))
+        })
+    }
+}
+
+impl VolumeStore for Docker {
+    fn directory<'a>(&'a self, name: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
+        Box::pin(async move {
+            let root = self.local_root().await?;
+            let Some(name) = name else {
+                let path = Some(root.join("volumes")).filter(|path| path.is_dir()).unwrap_or(root);
+                return Ok(VolumeDirectory { path, labels: String::new() });
+            };
+            let found = self.engine.get(&format!("/volumes/{name}")).await?;
+            let found = self.anonymous.with_labels(found).await;
+            let path = found["Mountpoint"].as_str().unwrap_or_default().into();
+            Ok(VolumeDirectory { path, labels: found["Labels"].to_string() })
+        })
+    }
+
+    fn create_volume<'a>(
+        &'a self,
+        owner: &'a TaskOwner,
+        request: &'a TransferRequest,
+    ) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            let labels = serde_json::from_str::<Option<BTreeMap<String, String>>>(&request.labels);
+            let invalid = |error| RuntimeError::Failed(format!("invalid labels: {error}"));
+            let mut labels = labels.map_err(invalid)?.unwrap_or_default();
+            labels.entry(LABEL_CREATOR.to_owned()).or_insert_with(|| request.project.clone());
+            let identity = VolumeIdentity(request.identity.clone());
+            let own = [
+                (LABEL_CLUSTER, owner.cluster_label()),
+                (LABEL_NODE, owner.node.to_string()),
+                (LABEL_IDENTITY, identity.id().unwrap_or_default().to_owned()),
+            ];
+            labels.extend(own.map(|(key, value)| (key.to_owned(), value)));
+            let request = VolumeCreateRequest {
+                name: Some(request.name.clone()),
+                labels: Some(labels.into_iter().collect()),
+                ..VolumeCreateRequest::default()
+            };
+            self.engine.create_volume(request).await.map(drop).map_err(error)
+        })
+    }
+
+    fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            self.engine.call(Method::DELETE, &format!("/volumes/{name}"), String::new()).await?;
+            self.anonymous.forget(name).await;
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,230 @@
+//! Sessions of a move: one sends a volume and one receives it, in the passes that the leader begins.
+//!
+//! Never reads, writes or removes a volume with another identity than the leader names.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tonic::Streaming;
+
+use super::docker::VolumeOperation;
+use super::engine_access::EngineAccess;
+use super::runtime::Runtime;
+use super::sessions::{AgentSession, SessionFailure, disconnected};
+use super::volume_store::{VolumeLock, VolumePass, VolumeStore};
+use crate::model::validate::is_volume_name;
+use crate::model::volume::VolumeIdentity;
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::{PassStatus, SessionFrame, TransferAction, TransferRequest};
+
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Batches between the copier and the session.
+const QUEUE_CAPACITY: usize = 8;
+
+struct VolumeTransfer<'t> {
+    session: &'t AgentSession,
+    runtime: &'t dyn Runtime,
+    store: &'t dyn VolumeStore,
+    request: &'t TransferRequest,
+    compared: Arc<AtomicU64>,
+}
+
+/// What a node has under the name of a volume.
+#[derive(PartialEq)]
+enum VolumePresence {
+    Absent,
+    Other,
+    Mounted,
+    Unused,
+}
+
+fn refused(why: &str) -> SessionFailure {
+    SessionFailure("refused", why.to_owned())
+}
+
+impl AgentSession {
+    pub(super) async fn transfer(
+        &self,
+        request: &TransferRequest,
+        incoming: &mut Streaming<SessionFrame>,
+    ) -> Result<(), SessionFailure> {
+        let action = TransferAction::try_from(request.action).ok().filter(|action| {
+            is_volume_name(&request.name)
+                && (*action == TransferAction::Inspect || !request.identity.is_empty())
+        });
+        let action = action.ok_or_else(|| refused("invalid request for a volume"))?;
+        let name = if request.process { "process" } else { "docker" };
+        let missing =
+            || SessionFailure("unreachable", format!("its {name} runtime is not available"));
+        let runtime = self.volume_access().await?.runtimes.remove(name).ok_or_else(missing)?;
+        let store = runtime.volume_store().ok_or_else(missing)?;
+        let transfer = VolumeTransfer {
+            session: self,
+            runtime: &*runtime,
+            store,
+            request,
+            compared: Arc::default(),
+        };
+        match action {
+            TransferAction::Inspect => transfer.with_status(transfer.inspect()).await,
+            TransferAction::Discard => transfer.with_status(transfer.discard()).await,
+            TransferAction::Send => transfer.copy(true, incoming).await,
+            TransferAction::Receive => transfer.copy(false, incoming).await,
+        }
+    }
+}
+
+impl VolumeTransfer<'_> {
+    async fn presence(&self) -> Result<VolumePresence, SessionFailure> {
+        let TransferRequest { name, process, identity, .. } = self.request;
+        let access = self.session.volume_access().await?;
+        let has_process = *process && access.processes.iter().any(|(_, volume)| volume == name);
+        let is_other = |found: &str| {
+            VolumeIdentity(identity.clone()).differs_from(&VolumeIdentity(found.to_owned()))
+        };
+        Ok(match self.runtime.volumes(&access.owner, name, false).await?.pop() {
+            None => VolumePresence::Absent,
+            Some(found) if found.has_driver || is_other(&found.identity) => VolumePresence::Other,
+            Some(found) if found.mounted || has_process => VolumePresence::Mounted,
+            Some(_) => VolumePresence::Unused,
+        })
+    }
+
+    async fn check(&self, must_be_unused: bool) -> Result<(), SessionFailure> {
+        match self.presence().await? {
+            VolumePresence::Absent => Err(refused("the volume is missing")),
+            VolumePresence::Other => Err(refused("the node has another volume of that name")),
+            VolumePresence::Mounted if must_be_unused => Err(refused(
+                "a container that is no replica still uses it; stop that, see: docker ps",
+            )),
+            VolumePresence::Mounted | VolumePresence::Unused => Ok(()),
+        }
+    }
+
+    async fn lock(&self) -> Result<VolumeLock, SessionFailure> {
+        let busy =
+            |_| SessionFailure("unreachable", "another operation on it has not ended".into());
+        timeout(LOCK_TIMEOUT, self.store.lock_volume(&self.request.name)).await.map_err(busy)
+    }
+
+    async fn send_status(&self, digest: Option<u128>) -> Result<(), SessionFailure> {
+        let digest = digest.map(|digest| digest.to_le_bytes().to_vec().into());
+        let compared = self.compared.load(Ordering::Relaxed);
+        self.session.send(Frame::PassStatus(PassStatus { compared, digest })).await
+    }
+
+    /// Shows the leader that the session is alive.
+    async fn with_status<T>(
+        &self,
+        work: impl Future<Output = Result<T, SessionFailure>>,
+    ) -> Result<T, SessionFailure> {
+        let report = async {
+            loop {
+                sleep(STATUS_INTERVAL).await;
+                self.send_status(None).await?;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            failed = report => failed,
+        }
+    }
+
+    async fn inspect(&self) -> Result<(), SessionFailure> {
+        let exists = self.presence().await? != VolumePresence::Absent;
+        let facts =
+            self.store.facts(exists.then_some(&self.request.name), self.request.sizes).await?;
+        for path in &self.request.host_paths {
+            if !tokio::fs::try_exists(path).await.unwrap_or(false) {
+                return Err(refused(&format!(
+                    "a job mounts {path}, which is missing; copy it there"
+                )));
+            }
+        }
+        self.session.send(Frame::Facts(facts)).await
+    }
+
+    async fn discard(&self) -> Result<(), SessionFailure> {
+        let _lock = self.lock().await?;
+        if matches!(self.presence().await?, VolumePresence::Absent | VolumePresence::Other) {
+            return Ok(());
+        }
+        self.check(true).await?;
+        let TransferRequest { name, project, process, .. } = self.request.clone();
+        if !process
+            && let Ok(EngineAccess { docker, owner, tasks, .. }) = self.session.engine().await
+        {
+            let (output, clock) = (self.session.output.clone(), self.session.clock.clone());
+            let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
+            operation.remove_containers().await?;
+        }
+        Ok(self.store.remove_volume(&self.request.name).await?)
+    }
+
+    /// A receiver has the lock from the start, a sender from its last pass.
+    async fn copy(
+        &self,
+        is_sender: bool,
+        incoming: &mut Streaming<SessionFrame>,
+    ) -> Result<(), SessionFailure> {
+        let access = self.session.volume_access().await?;
+        let (mut lock, copier) = (None, Arc::default());
+        if !is_sender {
+            lock = Some(self.lock().await?);
+            if self.presence().await? == VolumePresence::Absent {
+                self.store.create_volume(&access.owner, self.request).await?;
+            }
+        }
+        self.check(!is_sender).await?;
+        self.with_status(self.inspect()).await?;
+        while let Ok(Some(SessionFrame { frame: Some(Frame::LastPass(is_last)) })) =
+            incoming.message().await
+        {
+            if is_last && lock.is_none() {
+                lock = Some(self.lock().await?);
+            }
+            self.check(lock.is_some()).await?;
+            self.compared.store(0, Ordering::Relaxed);
+            let ((to_copier, input), (output, mut from_copier)) =
+                (mpsc::channel(QUEUE_CAPACITY), mpsc::channel(QUEUE_CAPACITY));
+            let pass = VolumePass {
+                is_sender,
+                is_last,
+                input,
+                output,
+                compared: self.compared.clone(),
+                copier: Arc::clone(&copier),
+                scratch: access.data_dir.clone(),
+                _lock: lock.clone(),
+            };
+            let run = async { Ok(self.store.run_pass(&self.request.name, pass).await?) };
+            let send = async {
+                while let Some(batch) = from_copier.recv().await {
+                    self.session.send(Frame::Stdout(batch)).await?;
+                }
+                Ok(())
+            };
+            let receive = async {
+                while let Ok(Some(SessionFrame { frame: Some(Frame::Stdin(batch)) })) =
+                    incoming.message().await
+                {
+                    // A copier that has ended has its own error.
+                    let _ = to_copier.send(batch).await;
+                }
+            };
+            let (digest, ()) = tokio::select! {
+                biased;
+                done = self.with_status(futures::future::try_join(run, send)) => done?,
+                () = receive => break,
+            };
+            self.check(lock.is_some()).await?;
+            self.send_status(Some(digest)).await?;
+        }
+        Err(disconnected())
+    }
+}

@@ -1,0 +1,130 @@
+//! What a move needs of a runtime's volumes, and how the copier runs on their directories.
+
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use orch_copier::{CopyChannel, TreeReceiver, TreeSender, measure, usable_bytes};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use super::launch_spec::TaskOwner;
+use super::locks::{self, LockKey};
+use super::runtime::{RuntimeError, RuntimeFuture};
+use crate::rpc::v1::{TransferRequest, VolumeFacts};
+
+/// Keeps tasks from starting on a volume, until its last clone is dropped.
+pub type VolumeLock = Arc<dyn Send + Sync>;
+
+/// One side of a pass.
+pub struct VolumePass {
+    pub is_sender: bool,
+    pub is_last: bool,
+    pub input: mpsc::Receiver<Bytes>,
+    pub output: mpsc::Sender<Bytes>,
+    pub(super) compared: Arc<AtomicU64>,
+    /// What the passes of a session share.
+    pub(super) copier: Arc<Mutex<(TreeSender, TreeReceiver)>>,
+    pub(super) scratch: PathBuf,
+    /// The copier's thread may outlive its session.
+    pub(super) _lock: Option<VolumeLock>,
+}
+
+impl CopyChannel for VolumePass {
+    fn send(&mut self, batch: Bytes) -> io::Result<()> {
+        self.output.blocking_send(batch).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn receive(&mut self) -> io::Result<Bytes> {
+        self.input.blocking_recv().ok_or_else(|| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn advance(&mut self, bytes: u64) -> io::Result<()> {
+        self.compared.fetch_add(bytes.max(1), Ordering::Relaxed);
+        if self.output.is_closed() { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
+    }
+}
+
+/// Where a volume is.
+#[derive(Debug)]
+pub struct VolumeDirectory {
+    pub(super) path: PathBuf,
+    /// For `create` on another node.
+    pub(super) labels: String,
+}
+
+/// The volumes of a runtime, for moves.
+pub trait VolumeStore: Send + Sync {
+    /// The directory of a volume; without a name, one on the file system of new ones.
+    fn directory<'a>(&'a self, name: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory>;
+
+    /// Creates an empty volume, which has its identity from the start.
+    fn create_volume<'a>(
+        &'a self,
+        owner: &'a TaskOwner,
+        request: &'a TransferRequest,
+    ) -> RuntimeFuture<'a, ()>;
+
+    fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()>;
+
+    fn lock_volume(&self, name: &str) -> BoxFuture<'static, VolumeLock> {
+        locks::exclusive(LockKey::Volume(name.to_owned())).map(|guard| Arc::new(guard) as _).boxed()
+    }
+
+    /// Checks that the agent can copy a volume, or a new one.
+    fn facts<'a>(&'a self, name: Option<&'a str>, sizes: bool) -> RuntimeFuture<'a, VolumeFacts> {
+        Box::pin(async move {
+            if !rustix::process::geteuid().is_root() {
+                return Err(no_access("its agent is not root"));
+            }
+            let VolumeDirectory { path, labels } = self.directory(name).await?;
+            let sizes = sizes && name.is_some();
+            blocking(move || {
+                let usage = sizes.then(|| measure(&path)).transpose()?.unwrap_or_default();
+                Ok(VolumeFacts {
+                    files: usage.files,
+                    bytes: usage.bytes,
+                    active_bytes: usage.active_bytes,
+                    free_bytes: usable_bytes(&File::open(path)?)?,
+                    labels,
+                })
+            })
+            .await
+        })
+    }
+
+    /// Returns the digest of the volume's contents.
+    fn run_pass<'a>(&'a self, name: &'a str, mut pass: VolumePass) -> RuntimeFuture<'a, u128> {
+        Box::pin(async move {
+            let root = self.directory(Some(name)).await?.path;
+            let (copier, scratch) = (pass.copier.clone(), pass.scratch.clone());
+            blocking(move || {
+                let (sender, receiver) = &mut *copier.lock();
+                if pass.is_sender {
+                    sender.pass(&root, pass.is_last, &mut pass)
+                } else {
+                    receiver.pass(&root, &scratch, &mut pass)
+                }
+            })
+            .await
+        })
+    }
+}
+
+pub(super) fn no_access(why: &str) -> RuntimeError {
+    RuntimeError::Refused(format!(
+        "{why}; run the agent as root on the host of its engine, or use orch volume save and restore"
+    ))
+}
+
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, RuntimeError> {
+    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
+    done.map_err(|error| RuntimeError::Failed(error.to_string()))
+}

@@ -1,0 +1,178 @@
+//! `orch volume move` and `orch volume moves`.
+
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::Method;
+
+use super::lookup::VolumeScope;
+use super::volume_name;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::model::name::NodeName;
+use crate::model::resources::ByteSize;
+use crate::model::time::Millis;
+use crate::output::format::{age, bytes, count, printable};
+use crate::output::{Cell, note, warn};
+use crate::view::volume::matches_name;
+use crate::view::volume_move::{MovePlan, MoveProject, MoveRequest, MoveRow};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Time for which no server may answer while a move is followed.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch volume move db-data --to n2 --dry-run    show the sizes, and estimate the pause
+  orch volume move db-data --to n2 --bandwidth 20Mi
+  orch volume move db-data --cancel
+The jobs run during the copy, and stop only for its last pass. Ctrl-C stops the output; the move
+continues. The exit code is 0 if the volume has moved and its services are ready.")]
+pub(super) struct MoveArgs {
+    /// The volume
+    #[arg(value_name = "NAME", value_parser = volume_name)]
+    name: String,
+    /// The new node
+    #[arg(long, value_name = "NODE", required_unless_present = "cancel")]
+    to: Option<NodeName>,
+    /// Send at most so many bytes a second, for example 20Mi
+    #[arg(long, value_name = "SIZE")]
+    bandwidth: Option<ByteSize>,
+    /// Only check it, show the sizes and estimate the pause
+    #[arg(long)]
+    dry_run: bool,
+    /// Return once the move has begun
+    #[arg(long, short, conflicts_with = "dry_run")]
+    detach: bool,
+    /// Cancel its move; its jobs run on the old node
+    #[arg(long, conflicts_with_all = ["to", "bandwidth", "dry_run", "detach"])]
+    cancel: bool,
+    #[command(flatten)]
+    scope: VolumeScope,
+}
+
+async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<MoveRow>, Failure> {
+    context.client.list(ApiCall::get(["volume-moves"]).query(&MoveProject { project })).await
+}
+
+pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(), Failure> {
+    let headers = ["VOLUMES", "PROJECT", "FROM", "TO", "STATUS", "AGE", "MESSAGE"];
+    context.output.rows(&fetch(project, context).await?, &headers, "no moves of volumes", |row| {
+        vec![
+            row.volumes.join(", ").into(),
+            row.project.clone().into(),
+            row.from.clone().into(),
+            row.to.clone().into(),
+            Cell::state(&row.status),
+            age(context.output.now, row.started_at).into(),
+            row.message.clone().into(),
+        ]
+    })
+}
+
+pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure> {
+    let Some(to) = &args.to else { return cancel(&args, context).await };
+    let volume = args.scope.existing(&args.name, context).await?;
+    args.scope.check_explicit(&args.name, &volume)?;
+    if volume.record.is_none() && volume.target.is_some() {
+        let why = "an anonymous volume only moves with a named one of its application; move that";
+        return Err(Failure::usage(why).hint("orch volume ls"));
+    }
+    let request = MoveRequest {
+        from: volume.node,
+        to: to.to_string(),
+        process: volume.process,
+        bandwidth: args.bandwidth.map(|limit| limit.0.to_string()),
+        dry_run: args.dry_run,
+    };
+    let query = MoveProject { project: Some(volume.project) };
+    let call = ApiCall::new(Method::POST, ["volumes", &volume.name, "move"]).query(&query);
+    let plan: MovePlan = context.client.json(call.json(&request)?.without_timeout()).await?;
+    plan.warnings.iter().for_each(|text| warn(text));
+    let Some(id) = plan.id.filter(|_| !args.detach) else {
+        return context.output.value(&plan, || describe_plan(&plan));
+    };
+    note(&describe_plan(&plan));
+    let row = tokio::select! {
+        row = follow(id, query.project, context) => row?,
+        _ = tokio::signal::ctrl_c() => {
+            let failure = Failure::new(Exit::INTERRUPTED, "interrupted; the move continues");
+            return Err(failure.hint("orch volume moves"));
+        }
+    };
+    if row.status != "done" || row.error.is_some() {
+        return Err(Failure::failed(row.message).hint("orch status"));
+    }
+    context.output.value(&row, || printable(&row.message))
+}
+
+pub(crate) fn describe_plan(plan: &MovePlan) -> String {
+    let verb = if plan.id.is_some() { "moving" } else { "would move" };
+    let mut text = format!("{verb} from {} to {}:", plan.from, plan.to);
+    for volume in &plan.volumes {
+        text += &format!("\n  volume {}", printable(&volume.name));
+        if let Some((size, files)) = volume.size.zip(volume.files) {
+            text += &format!(": {}, {}", bytes(size), count(files, "file", "files"));
+        }
+    }
+    if !plan.jobs.is_empty() {
+        text += &format!("\n  jobs: {}", plan.jobs.join(", "));
+    }
+    if let Some(pause) = plan.estimated_pause_ms.filter(|pause| *pause > 0) {
+        text += &format!("\n  pause: about {}", Millis(pause));
+    }
+    text
+}
+
+/// Shows the progress of a move until its end, also across a change of the leader.
+async fn follow(id: u64, project: Option<String>, context: &Context) -> Result<MoveRow, Failure> {
+    let (mut shown, mut answered_at) = (String::new(), std::time::Instant::now());
+    loop {
+        match fetch(project.clone(), context).await {
+            Ok(rows) => {
+                let row = rows.into_iter().find(|row| row.id == id);
+                let row = row.ok_or_else(|| Failure::failed("the move is no longer known"))?;
+                if row.ended {
+                    return Ok(row);
+                }
+                if row.message != shown {
+                    note(&printable(&row.message));
+                }
+                (shown, answered_at) = (row.message, std::time::Instant::now());
+            }
+            Err(failure) if answered_at.elapsed() > OUTAGE_TIMEOUT => {
+                let why = format!("the outcome of the move is unknown: {}", failure.message);
+                return Err(Failure::failed(why).hint("orch volume moves"));
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Needs no answer of an agent, since one of them may be the reason.
+async fn cancel(MoveArgs { name, scope, .. }: &MoveArgs, context: &Context) -> Result<(), Failure> {
+    let mut rows = fetch(scope.project.name(), context).await?;
+    rows.retain(|row| {
+        row.cancellable
+            && row.volumes.iter().any(|volume| matches_name(volume, &row.project, name))
+            && scope.node.as_ref().is_none_or(|node| node.as_str() == row.from)
+    });
+    let row = match &rows[..] {
+        [row] => row,
+        [] => {
+            let why = format!("volume {name} has no move that can still be cancelled");
+            return Err(Failure::new(Exit::NOT_FOUND, why).hint("orch volume moves"));
+        }
+        _ => {
+            return Err(Failure::usage(format!(
+                "volume {name} has several moves; add --project or --node"
+            )));
+        }
+    };
+    let call = ApiCall::new(Method::POST, ["volume-moves", &row.id.to_string(), "cancel"]);
+    let query = MoveProject { project: Some(row.project.clone()) };
+    let row: MoveRow = context.client.json(call.query(&query)).await?;
+    context.output.value(&row, || printable(&row.message))
+}

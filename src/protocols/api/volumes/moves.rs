@@ -1,0 +1,224 @@
+//! Starts, shows and cancels moves of volumes, and makes their dry runs.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+
+use super::catalog::VolumeCatalog;
+use super::list::node_named;
+use super::single::own_records;
+use crate::api::view::Page;
+use crate::control::{Caller, Context, Problem, blocking};
+use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathParam};
+use crate::http::reply::{Indexed, ProblemResponse};
+use crate::http::routes::{Route, route};
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::name::ProjectName;
+use crate::model::resources::ByteSize;
+use crate::model::volume::VolumeId;
+use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
+use crate::planner::volume_moves::{check_fit, drained_volumes};
+use crate::query::volume_move as query;
+use crate::server::{MoveInspection, inspect_move};
+use crate::state::format::FOURTH;
+use crate::state::volumes::MoveChange;
+use crate::state::{Reply, State as ClusterState};
+use crate::view::query::WriteHeaders;
+use crate::view::volume_move::{
+    DrainVolume, MovePlan, MoveProject, MoveRequest, MoveRow, PlanDrain, PlannedVolume,
+};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(move_volume, Write, Job, Project),
+    route!(list_moves, Read, Job, List),
+    route!(cancel_move, Write, Job, Project),
+    route!(plan_drain, Write, Node, Cluster),
+];
+
+/// With less, a session would seem to have stalled.
+const BANDWIDTH_MIN: ByteSize = ByteSize(64 << 10);
+
+fn parse_bandwidth(text: &str) -> Result<u64, Problem> {
+    let invalid = |why: String| Problem::invalid(format!("bandwidth: {why}"));
+    let size = text.parse::<ByteSize>().map_err(|error| invalid(error.to_string()))?;
+    if size.0 < BANDWIDTH_MIN.0 {
+        return Err(invalid(format!(
+            "must be at least {BANDWIDTH_MIN} a second, for example 20Mi"
+        )));
+    }
+    Ok(size.0)
+}
+
+fn require_records(state: &ClusterState) -> Result<(), Problem> {
+    if state.format() >= FOURTH {
+        return Ok(());
+    }
+    Err(Problem::conflict(
+        "moving volumes needs format 4; upgrade all servers, see: orch help upgrade",
+    ))
+}
+
+fn plan_of(
+    state: &ClusterState,
+    (order, members): (&MoveOrder, &MoveMembers),
+    measured: Option<&[MoveInspection]>,
+) -> MovePlan {
+    let named = |id: &VolumeId| PlannedVolume { name: id.name.clone(), size: None, files: None };
+    let sized = |one: &MoveInspection| PlannedVolume {
+        size: Some(one.facts.bytes),
+        files: Some(one.facts.files),
+        ..named(&one.volume)
+    };
+    MovePlan {
+        id: None,
+        from: order.from.to_string(),
+        to: order.to.to_string(),
+        volumes: match measured {
+            Some(all) => all.iter().map(sized).collect(),
+            None => members.volumes.iter().map(named).collect(),
+        },
+        jobs: query::jobs(state, members, &order.project),
+        estimated_pause_ms: measured.map(|all| {
+            let files = all.iter().map(|one| one.facts.files).sum();
+            let bytes = all.iter().map(|one| one.facts.active_bytes).sum();
+            query::estimate_pause(state, (order, members), files, bytes).0
+        }),
+        warnings: query::warnings(state, order, members),
+    }
+}
+
+/// Moves a volume to another node, with the jobs and volumes that have to stay with it. Needs
+/// `write:job` in the projects of all those jobs. Repeating it returns the move that is in progress.
+#[utoipa::path(
+    post, path = "/v1/volumes/{name}/move", tag = "volumes",
+    params(("name" = String, Path, description = "The volume's name in the engine"), MoveProject, WriteHeaders),
+    request_body = MoveRequest,
+    responses((status = 200, body = MovePlan)),
+)]
+pub(crate) async fn move_volume(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<String>,
+    Params(query): Params<MoveProject>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(request): JsonBody<MoveRequest>,
+) -> Result<Json<MovePlan>, ProblemResponse> {
+    caller.audit.describe(serde_json::json!(request));
+    let project = crate::control::project(query.project.as_deref())?;
+    let bandwidth = request.bandwidth.as_deref().map(parse_bandwidth).transpose()?;
+    let catalog = VolumeCatalog::read(&context).await?;
+    let state = &catalog.state;
+    require_records(state)?;
+    let from = node_named(state, &request.from)?.name.clone();
+    let to = node_named(state, &request.to)?.name.clone();
+    let mut own = own_records(&catalog, &caller, &project, &from, &name);
+    let own = own.find(|one| one.process || !request.process);
+    let own = own.ok_or_else(|| Problem::not_found("named volume", format!("{name} on {from}")))?;
+    let volume = VolumeId { name, is_process: own.process };
+    let order = MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false };
+    let same = state.volumes().moves().find(|one| {
+        one.reads(&order.from, &order.volume)
+            && (&one.order.project, &one.order.to) == (&order.project, &order.to)
+            && (bandwidth.is_none() || bandwidth == one.order.bandwidth)
+    });
+    if let Some(one) = same.filter(|_| !request.dry_run) {
+        return Ok(Json(MovePlan {
+            id: Some(one.id),
+            ..plan_of(state, (&order, &one.members), None)
+        }));
+    }
+    let members = state.check_move(&order, None).map_err(Problem::conflict)?;
+    for job in members.jobs().into_iter().filter(|job| state.job(job).is_some()) {
+        caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&job.project))?;
+    }
+    let trial = (state.clone(), order.clone(), members.clone());
+    blocking(&context, move || check_fit(&trial.0, &trial.1, &trial.2))
+        .await?
+        .map_err(Problem::conflict)?;
+    let _slot = context.stream_slot(&caller)?;
+    let found = inspect_move(&context, state, (&order, &members, None), request.dry_run).await;
+    let found = found.map_err(|error| Problem::conflict(error.to_string()))?;
+    let mut plan = plan_of(state, (&order, &members), request.dry_run.then_some(&found));
+    if !request.dry_run
+        && let Reply::Move { id } =
+            context.propose(&caller, key, MoveChange::Start(order).into()).await?.reply
+    {
+        plan.id = Some(id);
+    }
+    Ok(Json(plan))
+}
+
+/// The moves that are in progress, and the last ones of each project, newest first.
+#[utoipa::path(
+    get, path = "/v1/volume-moves", tag = "volumes", params(MoveProject),
+    responses((status = 200, body = Page<MoveRow>)),
+)]
+pub(crate) async fn list_moves(
+    State(context): State<Context>,
+    ListScope(listed): ListScope,
+    Params(_query): Params<MoveProject>,
+) -> Result<Indexed<Page<MoveRow>>, ProblemResponse> {
+    let view = context.newest().await?;
+    let moves =
+        view.state.volumes().moves().rev().filter(|one| listed.includes(&one.order.project));
+    let items = moves.map(|one| query::row(&view.state, one)).collect();
+    Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
+}
+
+fn own_move<'s>(
+    state: &'s ClusterState,
+    id: u64,
+    project: &ProjectName,
+) -> Result<&'s VolumeMove, Problem> {
+    let found = state.volumes().get_move(id).filter(|one| one.order.project == *project);
+    found.ok_or_else(|| Problem::not_found("move", id))
+}
+
+/// Cancels a move before its switch: its jobs run on the old node, and the new copy is removed.
+#[utoipa::path(
+    post, path = "/v1/volume-moves/{id}/cancel", tag = "volumes",
+    params(("id" = u64, Path, description = "The move's ID"), MoveProject, WriteHeaders),
+    responses((status = 200, body = MoveRow)),
+)]
+pub(crate) async fn cancel_move(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(id): PathParam<u64>,
+    Params(query): Params<MoveProject>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<Json<MoveRow>, ProblemResponse> {
+    let project = crate::control::project(query.project.as_deref())?;
+    own_move(&context.newest().await?.state, id, &project)?;
+    context.propose(&caller, key, MoveChange::Cancel { id }.into()).await?;
+    let state = context.newest().await?.state;
+    Ok(Json(query::row(&state, own_move(&state, id, &project)?)))
+}
+
+/// The dry run of a drain: the volumes that would follow it, with their sizes and pauses.
+#[utoipa::path(
+    get, path = "/v1/nodes/{name}/drain", tag = "nodes",
+    params(("name" = String, Path, description = "The node's name"), PlanDrain),
+    responses((status = 200, body = Vec<DrainVolume>)),
+)]
+pub(crate) async fn plan_drain(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<String>,
+    Params(PlanDrain { move_volumes }): Params<PlanDrain>,
+) -> Result<Json<Vec<DrainVolume>>, ProblemResponse> {
+    let _slot = context.stream_slot(&caller)?;
+    let state = context.newest().await?.state;
+    require_records(&state)?;
+    let mut rows = Vec::new();
+    for mut one in Vec::from_iter(drained_volumes(&state, node_named(&state, &name)?, move_volumes))
+    {
+        let mut plan = None;
+        if let (None, Ok(order)) = (one.current, &one.order) {
+            match inspect_move(&context, &state, (order, &one.members, None), true).await {
+                Ok(found) => plan = Some(plan_of(&state, (order, &one.members), Some(&found))),
+                Err(error) => one.order = Err(error.to_string()),
+            }
+        }
+        rows.push(DrainVolume { plan, ..query::drain_volume(&state, &one) });
+    }
+    Ok(Json(rows))
+}

@@ -1,0 +1,218 @@
+//! One attempt at a move, from its inspection to the switch. It can be dropped at any point: the next
+//! one lets the replicas run again, and continues with what the new node has.
+//!
+//! Its progress goes into the log every few seconds, so that each server can show it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::inspection::{id_of, inspect_move, is_anonymous_member, volumes_on};
+use super::moves::VolumeMoves;
+use super::transfer::{MoveError, TransferCounts, TransferSession, request, run_pass};
+use crate::limits::MOVE_STALL_MS;
+use crate::model::time::Millis;
+use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, VolumeMove};
+use crate::planner::NodeImages;
+use crate::planner::volume_moves::{check_fit, check_suitable, is_caught_up};
+use crate::rpc::v1::{TransferAction, TransferRequest};
+use crate::state::State;
+use crate::state::volumes::{MoveStep, job_in_words};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// The state is read at most this often while an attempt waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+struct MoveAttempt<'a> {
+    leader: &'a VolumeMoves,
+    /// As it was prepared.
+    one: VolumeMove,
+    size: u64,
+    pass: AtomicU32,
+    /// Of the source and the target.
+    counts: [TransferCounts; 2],
+}
+
+fn superseded() -> MoveError {
+    MoveError::Interrupted("the move was interrupted".to_owned())
+}
+
+/// `one` gets the epoch of the attempt.
+pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<(), MoveError> {
+    if one.phase != MovePhase::Copying {
+        return Err(MoveError::Interrupted("the leader has changed".to_owned()));
+    }
+    let state = leader.state();
+    let members = state.check_move(&one.order, Some(one.id)).map_err(MoveError::Failed)?;
+    let found =
+        inspect_move(&leader.agents, &state, (&one.order, &members, Some(one.id)), true).await?;
+    drop(state);
+    let size = found.iter().map(|source| source.facts.bytes).fold(0, u64::saturating_add);
+    let sources = found.into_iter().map(|source| (source.volume, source.identity)).collect();
+    leader.propose(MoveStep::Prepare(sources).of(one)).await?;
+    let prepared = leader.state().volumes().get_move(one.id).cloned();
+    *one = prepared.filter(|now| now.epoch == one.epoch + 1).ok_or_else(superseded)?;
+    let pass = one.progress.pass.into();
+    let attempt = MoveAttempt { leader, one: one.clone(), size, pass, counts: Default::default() };
+    tokio::select! {
+        biased;
+        done = attempt.copy_and_switch() => done,
+        failed = attempt.report() => failed,
+    }
+}
+
+impl MoveAttempt<'_> {
+    async fn copy_and_switch(&self) -> Result<(), MoveError> {
+        let VolumeMove { order, members, .. } = &self.one;
+        let mut fetched = Vec::new();
+        self.fetch_images(&mut fetched).await?;
+        let mut sessions = self.open_sessions().await?;
+        // The receivers hold their locks now. If the epoch still holds, they get no switched copy.
+        self.step(MoveStep::Progress(self.progress())).await?;
+        let mut passes = Vec::new();
+        while !is_caught_up(&passes) {
+            let began = Instant::now();
+            self.run_passes(&mut sessions, false).await?;
+            passes.push(Millis(began.elapsed().as_millis() as u64));
+            let has_waited =
+                self.wait_for(|state, one| state.move_stop_wait(one).is_none()).await?;
+            if self.fetch_images(&mut fetched).await? || has_waited {
+                passes.clear();
+            }
+        }
+        self.require_target()?;
+        check_fit(&self.leader.state(), order, members).map_err(MoveError::Failed)?;
+        self.step(MoveStep::Stop).await?;
+        self.wait_for(|state, one| state.move_holders(one).next().is_none()).await?;
+        self.step(MoveStep::Verify).await?;
+        futures::future::try_join(self.run_passes(&mut sessions, true), self.check_anonymous())
+            .await?;
+        check_suitable(&self.leader.state(), order, members).map_err(MoveError::Failed)?;
+        self.step(MoveStep::Switch(self.progress())).await
+    }
+
+    /// A node that was lost during the move may be on probation.
+    fn require_target(&self) -> Result<(), MoveError> {
+        let state = self.leader.state();
+        let to = &self.one.order.to;
+        match state.node(to).and_then(|node| node.probation_until) {
+            Some(_) => Err(MoveError::Interrupted(format!(
+                "{to} is on probation; to end that: orch node eligible {to}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    async fn step(&self, step: MoveStep) -> Result<(), MoveError> {
+        self.leader.propose(step.of(&self.one)).await
+    }
+
+    fn current<'s>(&self, state: &'s Arc<State>) -> Result<&'s VolumeMove, MoveError> {
+        let one = state.volumes().get_move(self.one.id);
+        one.filter(|one| one.epoch == self.one.epoch).ok_or_else(superseded)
+    }
+
+    /// Returns whether it had to wait.
+    async fn wait_for(&self, holds: fn(&State, &VolumeMove) -> bool) -> Result<bool, MoveError> {
+        let (mut views, mut has_waited) = (self.leader.consensus.views(), false);
+        loop {
+            let state = views.borrow_and_update().state.clone();
+            if holds(&state, self.current(&state)?) {
+                return Ok(has_waited);
+            }
+            has_waited = true;
+            sleep(POLL_INTERVAL).await;
+            views.changed().await.map_err(|_| superseded())?;
+        }
+    }
+
+    /// Has the new node fetch the images of the services. Returns whether any were not in `done`.
+    async fn fetch_images(&self, done: &mut Vec<NodeImages>) -> Result<bool, MoveError> {
+        let (state, before) = (self.leader.state(), done.len());
+        let MoveOrder { to, project, .. } = &self.one.order;
+        for (job, ..) in Vec::from_iter(state.moved_services(&self.one.members)) {
+            let version = state.job(job).map_or(0, |job| job.current().version);
+            let images = NodeImages { job: job.clone(), version, node: to.clone() };
+            if !done.contains(&images) {
+                self.leader.agents.fetch_images(&images).await.map_err(|why| {
+                    MoveError::Failed(format!(
+                        "{} can't start on {to}: {why}",
+                        job_in_words(job, project)
+                    ))
+                })?;
+                done.push(images);
+            }
+        }
+        Ok(done.len() > before)
+    }
+
+    async fn open_sessions(&self) -> Result<Vec<[TransferSession; 2]>, MoveError> {
+        let (agents, order) = (&self.leader.agents, &self.one.order);
+        let mut all = Vec::new();
+        for copy in &self.one.copies {
+            let send = request(TransferAction::Send, &copy.source, &copy.source_identity);
+            let (source, facts) = TransferSession::open(agents, &order.from, send).await?;
+            let receive = TransferRequest {
+                labels: facts.labels,
+                project: order.project.to_string(),
+                ..request(TransferAction::Receive, &copy.target, &copy.target_identity)
+            };
+            all.push([source, TransferSession::open(agents, &order.to, receive).await?.0]);
+        }
+        Ok(all)
+    }
+
+    async fn run_passes(
+        &self,
+        all: &mut [[TransferSession; 2]],
+        is_last: bool,
+    ) -> Result<(), MoveError> {
+        self.pass.fetch_add(1, Relaxed);
+        self.counts[0].compared.store(0, Relaxed);
+        for sessions in all {
+            run_pass(sessions, is_last, self.one.order.bandwidth, &self.counts).await?;
+        }
+        Ok(())
+    }
+
+    /// A new image may have brought a further anonymous volume.
+    async fn check_anonymous(&self) -> Result<(), MoveError> {
+        let (state, from) = (self.leader.state(), &self.one.order.from);
+        let listed = volumes_on(&self.leader.agents, &state, from).await?;
+        let new = listed.iter().find(|volume| {
+            is_anonymous_member(&state, &self.one.members, from, volume)
+                && !self.one.reads(from, &id_of(volume))
+        });
+        new.map_or(Ok(()), |new| Err(MoveError::Interrupted(format!("volume {} is new", new.name))))
+    }
+
+    fn progress(&self) -> MoveProgress {
+        MoveProgress {
+            pass: self.pass.load(Relaxed),
+            size: self.size,
+            compared: self.counts[0].compared.load(Relaxed).min(self.size),
+            sent: self.one.progress.sent + self.counts[0].sent.load(Relaxed),
+        }
+    }
+
+    /// Publishes the progress, until the attempt is superseded or its last pass stalls.
+    async fn report(&self) -> Result<(), MoveError> {
+        let (mut last, mut since) = ((self.progress(), [0; 2]), Instant::now());
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            let phase = self.current(&self.leader.state())?.phase;
+            let now = (self.progress(), self.counts.each_ref().map(|it| it.compared.load(Relaxed)));
+            if now != last {
+                (last, since) = (now, Instant::now());
+                self.step(MoveStep::Progress(now.0)).await?;
+            } else if phase == MovePhase::Verifying
+                && since.elapsed() > Millis(MOVE_STALL_MS).as_duration()
+            {
+                let why = format!("the last pass made no progress for {}", Millis(MOVE_STALL_MS));
+                return Err(MoveError::Interrupted(why));
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Asks the two agents of a move what there is to copy, and whether they can. Changes nothing.
+
+use std::collections::BTreeSet;
+
+use super::listings::{found_volume, list};
+use super::transfer::{MoveError, SessionOpener, TransferSession, request};
+use crate::model::job::VolumeSource;
+use crate::model::name::{JobId, NodeName};
+use crate::model::resources::ByteSize;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume_move::{MoveMembers, MoveOrder};
+use crate::rpc::v1::{EngineVolume, TransferAction, TransferRequest, VolumeFacts, VolumeRequest};
+use crate::state::State;
+use crate::state::volumes::CopyId;
+
+/// A volume on the old node.
+#[derive(Debug)]
+pub struct MoveInspection {
+    pub volume: VolumeId,
+    pub identity: VolumeIdentity,
+    pub facts: VolumeFacts,
+}
+
+pub(super) fn id_of(volume: &EngineVolume) -> VolumeId {
+    VolumeId { name: volume.name.clone(), is_process: volume.process }
+}
+
+pub(super) async fn volumes_on(
+    agents: &dyn SessionOpener,
+    state: &State,
+    node: &NodeName,
+) -> Result<Vec<EngineVolume>, MoveError> {
+    let process = state.node(node).is_none_or(|node| !node.has_engine());
+    let listed = list(agents, node, VolumeRequest { process, ..VolumeRequest::default() }).await;
+    listed.map_err(|why| MoveError::Interrupted(format!("can't list the volumes of {node}: {why}")))
+}
+
+/// Whether it is a current anonymous volume of one of the replicas.
+pub(super) fn is_anonymous_member(
+    state: &State,
+    members: &MoveMembers,
+    node: &NodeName,
+    volume: &EngineVolume,
+) -> bool {
+    let replica = volume.job.parse::<JobId>().ok().zip(volume.replica);
+    replica.is_some_and(|replica| members.replicas.contains(&replica))
+        && volume.of_cluster
+        && volume.node == node.as_str()
+        && state.volumes().inactive_copy(node, &id_of(volume)).is_none()
+}
+
+/// The named and anonymous volumes of a move; `own` is its ID, if it has begun. With `sizes`, it
+/// walks their directories, and checks that they fit.
+pub async fn inspect_move(
+    agents: &dyn SessionOpener,
+    state: &State,
+    (order, members, own): (&MoveOrder, &MoveMembers, Option<u64>),
+    sizes: bool,
+) -> Result<Vec<MoveInspection>, MoveError> {
+    let MoveOrder { from, to, .. } = order;
+    let mut sources = volumes_on(agents, state, from).await?;
+    sources.retain(|one| {
+        members.volumes.contains(&id_of(one)) || is_anonymous_member(state, members, from, one)
+    });
+    sources.sort_by_key(id_of);
+    check_sources(state, from, members, &sources).map_err(MoveError::Failed)?;
+    let existing = volumes_on(agents, state, to).await?;
+    let inspect = async |node: &NodeName, id: &VolumeId, host_paths: Vec<String>| {
+        let request = request(TransferAction::Inspect, id, &VolumeIdentity::default());
+        let request = TransferRequest { sizes, host_paths, ..request };
+        TransferSession::open(agents, node, request).await.map(|(_, facts)| facts)
+    };
+    let (mut all, mut needed) = (Vec::new(), 0u64);
+    for source in sources {
+        let volume = id_of(&source);
+        let target = state.move_target(&volume, to, own, &[]).map_err(MoveError::Failed)?;
+        let in_the_way = existing.iter().find(|other| {
+            (id_of(other) == target && state.volumes().inactive_copy(to, &target).is_none())
+                || is_anonymous_member(state, members, to, other)
+        });
+        if let Some(EngineVolume { name, .. }) = in_the_way {
+            return Err(MoveError::Failed(format!(
+                "{to} has its own volume {name}, or shares the engine of {from}; choose another node, \
+                 or see what it is: orch volume status {name}"
+            )));
+        }
+        let facts = inspect(from, &volume, Vec::new()).await?;
+        let there = inspect(to, &target, host_paths(state, members)).await?;
+        needed = needed.saturating_add(facts.bytes.saturating_sub(there.bytes));
+        if needed > there.free_bytes {
+            return Err(MoveError::Failed(format!(
+                "not enough free disk space on {to}: the copy needs {}, and can have {}; free some, \
+                 or choose another node",
+                ByteSize(needed),
+                ByteSize(there.free_bytes)
+            )));
+        }
+        let identity = found_volume(source, order.project.clone()).identity;
+        all.push(MoveInspection { volume, identity, facts });
+    }
+    Ok(all)
+}
+
+fn check_sources(
+    state: &State,
+    node: &NodeName,
+    members: &MoveMembers,
+    sources: &[EngineVolume],
+) -> Result<(), String> {
+    let max = crate::limits::MOVE_VOLUMES_MAX;
+    if sources.len() > max {
+        return Err(format!(
+            "more than {max} volumes would have to move together, with anonymous ones"
+        ));
+    }
+    let lost = members.volumes.iter().find(|named| {
+        let (id, copy) = CopyId::parse(named, node);
+        let known = state.volumes().get(&id).and_then(|volume| volume.copies.get(&copy));
+        let found = sources.iter().find(|found| id_of(found) == **named);
+        known.zip(found).is_none_or(|(known, found)| {
+            known.is_replaced_by(&VolumeIdentity(found.identity.clone()))
+        })
+    });
+    lost.map_or(Ok(()), |VolumeId { name, .. }| {
+        Err(format!("volume {name} on {node} has lost its data; see: orch volume status {name}"))
+    })
+}
+
+/// The paths of the host that the jobs mount.
+fn host_paths(state: &State, members: &MoveMembers) -> Vec<String> {
+    let jobs = members.jobs().into_iter().filter_map(|id| state.job(id));
+    let mounts = jobs.flat_map(|job| job.spec().all_tasks()).flat_map(|task| &task.volumes);
+    let paths = mounts.filter_map(|mount| match &mount.source {
+        VolumeSource::Path(path) => Some(path.clone()),
+        _ => None,
+    });
+    Vec::from_iter(BTreeSet::from_iter(paths))
+}

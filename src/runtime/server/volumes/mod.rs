@@ -1,0 +1,14 @@
+//! The leader's work on volumes: `listings` keeps their records current, and `moves` runs an
+//! `attempt` for each move, which begins with an `inspection` and relays the data in `transfer`.
+
+mod attempt;
+mod inspection;
+mod listings;
+mod moves;
+mod transfer;
+
+pub use self::inspection::{MoveInspection, inspect_move};
+pub(crate) use self::listings::VolumeListings;
+pub use self::listings::found_volume;
+pub(crate) use self::moves::VolumeMoves;
+pub use self::transfer::{MoveError, SessionOpener};

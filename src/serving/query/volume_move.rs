@@ -1,0 +1,199 @@
+//! Moves of volumes as the API shows them.
+
+use crate::model::job::VolumeSource;
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::node::NodeState;
+use crate::model::resources::ByteSize;
+use crate::model::time::Millis;
+use crate::model::volume::VolumeId;
+use crate::model::volume_move::{InactiveStatus, MoveMembers, MoveOrder, MovePhase, VolumeMove};
+use crate::planner::volume_moves::{DrainedVolume, copying_moves};
+use crate::state::State;
+use crate::state::volumes::job_in_words;
+use crate::view::time::Time;
+use crate::view::volume::CopyRecord;
+use crate::view::volume_move::{DrainVolume, MoveRow};
+
+/// What the estimate of a pause assumes: the time to stop and to start a job, the files and the bytes
+/// that a pass compares in a second, the bytes that it sends, and which part of them has changed.
+const RESTART_MS: u64 = 3000;
+const FILES_PER_SECOND: u64 = 100_000;
+const COMPARED_PER_SECOND: u64 = 500 << 20;
+const SENT_PER_SECOND: u64 = 100 << 20;
+const CHANGED_PART: u64 = 20;
+
+/// The jobs of a move that exist.
+pub fn jobs(state: &State, members: &MoveMembers, reader: &ProjectName) -> Vec<String> {
+    let known = members.jobs().into_iter().filter(|job| state.job(job).is_some());
+    let mut all: Vec<_> = known.map(|job| job_in_words(job, reader)).collect();
+    all.dedup();
+    all
+}
+
+pub fn row(state: &State, one: &VolumeMove) -> MoveRow {
+    let MoveOrder { project, volume, from, to, bandwidth, .. } = &one.order;
+    let others = one.members.volumes.iter().filter(|other| *other != volume);
+    MoveRow {
+        id: one.id,
+        project: project.to_string(),
+        volumes: [volume].into_iter().chain(others).map(|id| id.name.clone()).collect(),
+        jobs: jobs(state, &one.members, project),
+        from: from.to_string(),
+        to: to.to_string(),
+        status: match one.phase {
+            MovePhase::Switched if one.is_active() => "starting",
+            MovePhase::Switched => "done",
+            phase => phase.into(),
+        }
+        .to_owned(),
+        message: message(state, one),
+        cancellable: one.phase.is_open(),
+        ended: !one.is_active(),
+        error: one.error.clone(),
+        pass: one.progress.pass,
+        size: one.progress.size,
+        compared: one.progress.compared,
+        sent: one.progress.sent,
+        bandwidth: *bandwidth,
+        started_at: Time(one.started_at),
+        pause_ms: one.pause.map(|pause| pause.0),
+    }
+}
+
+fn message(state: &State, one: &VolumeMove) -> String {
+    let MoveOrder { project, volume: VolumeId { name, .. }, from, to, .. } = &one.order;
+    let sent = ByteSize(one.progress.sent);
+    let mut text = match one.phase {
+        MovePhase::Copying if one.progress.pass == 0 => format!("volume {name} is moving to {to}"),
+        MovePhase::Copying => format!(
+            "volume {name} is copying to {to}: pass {}, {} of {} compared, {sent} sent",
+            one.progress.pass,
+            ByteSize(one.progress.compared),
+            ByteSize(one.progress.size)
+        ),
+        MovePhase::Stopping => {
+            format!("volume {name} is stopping its jobs for the last pass to {to}")
+        }
+        MovePhase::Verifying => format!("volume {name} is verifying on {to}: {sent} sent"),
+        MovePhase::Switched => format!("volume {name} moved from {from} to {to}: {sent} sent"),
+        MovePhase::Failed => format!("volume {name} stays on {from}, its move to {to} failed"),
+        MovePhase::Cancelled => {
+            format!("volume {name} stays on {from}, its move to {to} was cancelled")
+        }
+    };
+    match (&one.error, one.pause) {
+        (Some(why), _) if one.phase.is_open() => text += &format!("; interrupted: {why}"),
+        (Some(why), _) => text += &format!(": {why}"),
+        (None, Some(pause))
+            if !one.is_active() && state.moved_services(&one.members).next().is_some() =>
+        {
+            text += &format!(", its jobs paused for {:.1}s", pause.as_duration().as_secs_f64());
+        }
+        _ => {}
+    }
+    let is_down = |name: &&NodeName| state.node(name).is_none_or(|it| it.state != NodeState::Ready);
+    let awaited = match [from, to].into_iter().find(is_down) {
+        Some(node) if one.phase.is_open() => Some(format!("node {node} to connect")),
+        _ if one.phase.is_paused() || !one.is_active() => None,
+        _ if one.stopped_at.is_some() => state.unready_member(one).map(|job| {
+            format!("{} to be ready on {}", job_in_words(job, project), one.data_node())
+        }),
+        _ if copying_moves(state).iter().all(|it| it.id != one.id) => {
+            Some("earlier moves".to_owned())
+        }
+        _ if one.progress.pass == 0 => Some("its size, and the images of its jobs".to_owned()),
+        _ => state.move_stop_wait(one).filter(|_| one.progress.compared >= one.progress.size),
+    };
+    text.extend(awaited.map(|what| format!("; waiting for {what}")));
+    text
+}
+
+/// The active moves of a job, for its status.
+pub(crate) fn of_job<'s>(state: &'s State, job: &'s JobId) -> impl Iterator<Item = String> {
+    let own = state.volumes().moves().filter(|one| one.is_active());
+    own.filter(move |one| one.members.jobs().contains(job)).map(|one| {
+        if one.order.project == job.project {
+            message(state, one)
+        } else {
+            format!("a volume that it shares is moving to {}", one.order.to)
+        }
+    })
+}
+
+pub fn drain_volume(state: &State, one: &DrainedVolume<'_>) -> DrainVolume {
+    let name = one.volume.name.clone();
+    DrainVolume {
+        message: match (one.current, &one.order) {
+            (Some(current), _) => message(state, current),
+            (None, Ok(order)) => {
+                format!("volume {name} waits for its turn to move to {}", order.to)
+            }
+            (None, Err(why)) => format!("volume {name} can't move: {why}"),
+        },
+        name,
+        project: one.project.to_string(),
+        to: one.order.as_ref().ok().map(|order| order.to.to_string()),
+        plan: None,
+    }
+}
+
+/// The record of a copy that a move writes, or has left behind.
+pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> Option<CopyRecord> {
+    let copy = state.volumes().inactive_copy(node, id)?;
+    let warning = match (&copy.status, state.outdated_until(id, copy)) {
+        (InactiveStatus::Incomplete(id), _) => message(state, state.volumes().get_move(*id)?),
+        (InactiveStatus::Discarded, _) => "it is removed once no container has it".to_owned(),
+        (InactiveStatus::Outdated { since, node, .. }, until) => format!(
+            "it has the data of {}, and no job gets it; {}",
+            since.to_rfc3339(),
+            until.map_or_else(
+                || format!("it is kept, since the copy on {node} is not known to be there"),
+                |until| format!("it is removed at {}", until.to_rfc3339())
+            )
+        ),
+    };
+    Some(CopyRecord {
+        status: <&str>::from(&copy.status).to_owned(),
+        disposable: false,
+        only_copy: false,
+        replicas: Vec::new(),
+        last_writer: None,
+        last_mounted_at: None,
+        warning: Some(warning),
+    })
+}
+
+/// The directories of the host to which the jobs of a move may write.
+pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<String> {
+    let jobs = members.jobs().into_iter().filter_map(|id| Some((id, state.job(id)?)));
+    let each = jobs.flat_map(|(id, job)| {
+        let mounts = job.spec().all_tasks().flat_map(|task| &task.volumes);
+        mounts.filter_map(move |mount| match &mount.source {
+            VolumeSource::Path(path) if !mount.read_only => Some(format!(
+                "{} mounts {path} of the host, which is not copied; it gets that of {}",
+                job_in_words(id, &order.project),
+                order.to
+            )),
+            _ => None,
+        })
+    });
+    each.collect()
+}
+
+/// `active_bytes` are those of the files that the last pass has to read.
+pub fn estimate_pause(
+    state: &State,
+    (order, members): (&MoveOrder, &MoveMembers),
+    files: u64,
+    active_bytes: u64,
+) -> Millis {
+    let delay = state.moved_services(members).map(|(.., spec)| spec.shutdown_delay.0).max();
+    let rate = order.bandwidth.map_or(SENT_PER_SECOND, |limit| limit.clamp(1, SENT_PER_SECOND));
+    let parts = [
+        (files, FILES_PER_SECOND),
+        (active_bytes, COMPARED_PER_SECOND),
+        (active_bytes / CHANGED_PART, rate),
+    ];
+    let pass: u64 = parts.iter().map(|(count, rate)| count.saturating_mul(1000) / rate).sum();
+    Millis(delay.map_or(0, |delay| (delay + RESTART_MS + pass).next_multiple_of(1000)))
+}
