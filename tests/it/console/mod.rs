@@ -206,6 +206,17 @@ fn a_node_is_drained() {
 }
 
 #[test]
+fn a_volume_is_moved() {
+    let mut cluster = Cluster::single("process");
+    cluster.run(
+        "job: db\nreplicas: 1\ncommand: [sh, -c, 'seq 200000 > db/rows; exec sleep 1000']\n\
+         stop_grace: 1s\nvolumes: [{ source: notes, target: db }]\n",
+    );
+    cluster.agent("n2", &["--runtime", "process"]);
+    drive(&cluster, "moves", &[]);
+}
+
+#[test]
 fn a_migration_is_watched() {
     let zookeeper = ZooKeeper::ensemble(3, Options::default());
     let mut cluster = Cluster::empty();

@@ -141,15 +141,21 @@ export function drain(node: string): Action {
   return {
     title: `Drain ${node}`,
     confirm: 'Drain',
-    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it. Those with a named volume stay, and stop at the deadline.',
+    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it. Those whose named volume does not move stay, and stop at the deadline.',
     needs: 'write:node',
     fields: [
       { name: 'deadline', label: 'Deadline', value: '', hint: 'for example 10m; empty: none' },
+      {
+        name: 'volumes',
+        label: 'Move volumes, also those without move: auto',
+        value: '',
+        kind: 'check',
+      },
     ],
-    command: ({ deadline }) =>
-      `orch node drain ${node}${deadline ? ` --deadline ${deadline}` : ''}`,
-    run: async ({ deadline }) => {
-      const json = { deadline: deadline || undefined };
+    command: ({ deadline, volumes }) =>
+      `orch node drain ${node}${deadline ? ` --deadline ${deadline}` : ''}${volumes ? ' --move-volumes' : ''}`,
+    run: async ({ deadline, volumes }) => {
+      const json = { deadline: deadline || undefined, move_volumes: volumes ? true : undefined };
       await send('POST', `/v1/nodes/${encodeURIComponent(node)}/drain`, { json });
       return `${node} drains`;
     },

@@ -14,6 +14,8 @@ export interface Action {
   needs: string;
   danger?: boolean;
   fields?: Field[];
+  /** Lines that show what `run` would do; they come before it can be confirmed. */
+  dryRun?: (values: Values) => Promise<string[]>;
   /** Answers what has been done. */
   run: (values: Values) => Promise<string | Credential>;
 }

@@ -45,7 +45,7 @@ export class Resource<T> {
   loading = $state(true);
   #reloads = $state(0);
 
-  constructor(read: (signal: AbortSignal) => Promise<T>, pollMs?: number) {
+  constructor(read: (signal: AbortSignal) => Promise<T>, pollMs?: number | ((data?: T) => number)) {
     $effect(() => {
       void [this.#reloads, talk.completed];
       const stop = new AbortController();
@@ -53,7 +53,8 @@ export class Resource<T> {
       const finish = (data: T | undefined, problem: string): void => {
         if (stop.signal.aborted) return;
         [this.data, this.problem, this.loading] = [data, problem, false];
-        if (pollMs) timer = setTimeout(() => this.reload(), pollMs);
+        const delay = typeof pollMs === 'function' ? pollMs(data) : pollMs;
+        if (delay) timer = setTimeout(() => this.reload(), delay);
       };
       this.loading = true;
       untrack(() => read(stop.signal)).then(

@@ -53,9 +53,13 @@
         <h2>Drains for {age(now.ms, status.drain.since)}</h2>
         {#each status.drain.left ?? [] as left (left.allocation)}
           <p>{left.allocation}: {localTimes(left.message)}</p>
-        {:else}
-          <p>Everything has moved; the host can be switched off.</p>
         {/each}
+        {#each status.drain.volumes ?? [] as volume, at (at)}
+          <p class:bad={!volume.to}>{localTimes(volume.message)}</p>
+        {/each}
+        {#if !status.drain.left?.length && !status.drain.volumes?.length}
+          <p>Everything has moved; the host can be switched off.</p>
+        {/if}
       </section>
     {/if}
     <div class="grid">

@@ -2,14 +2,16 @@
 <script lang="ts">
   import { type Schemas, send } from '../lib/api';
   import type { Action } from '../lib/ask.svelte';
+  import { startMove } from '../lib/moves';
   import { choose, place } from '../lib/place.svelte';
-  import { Resource, download, listPages } from '../lib/rest.svelte';
+  import { Resource, download, list, listPages } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
   import { bytes, flags, localTimes, nodePath, quoted } from '../lib/words';
   import ActionButton from '../parts/ActionButton.svelte';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
   import Loaded from '../parts/Loaded.svelte';
+  import Moves from '../parts/Moves.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
 
@@ -22,6 +24,10 @@
       signal,
     ),
   );
+  const nodes = new Resource(async (signal) => {
+    if (!session.may('read:node') || !session.may('write:job')) return [];
+    return (await list<Schemas['NodeRow']>('/v1/nodes', {}, signal)).map((node) => node.name);
+  });
   const text = $derived(place.query.get('find') ?? '');
   const fits = (row: Row) =>
     [row.name, row.node, ...row.used_by].join(' ').toLowerCase().includes(text.toLowerCase());
@@ -57,6 +63,9 @@
   }
   const isGone = (row: Row) =>
     ['missing', 'replaced', 'node_removed'].includes(row.record?.status ?? '');
+  /** A move writes this copy, or has left it behind. */
+  const isInactive = (row: Row) =>
+    ['incomplete', 'outdated', 'discarded'].includes(row.record?.status ?? '');
   const reset = ({ name, node, project }: Row): Action => ({
     title: `Reset ${name} on ${node}`,
     confirm: 'Reset',
@@ -86,6 +95,7 @@
 
 <div class="stack">
   <Heading title="Volumes" about="Data that stays on its node when a container is replaced." />
+  <Moves changed={() => volumes.reload()} />
   <Loaded of={volumes}>
     {#snippet content(pages)}
       {@const all = pages.flatMap((page) => page.items)}
@@ -132,9 +142,13 @@
         ]}
       >
         {#snippet cells(row: Row)}
+          <!-- The list of moves has its progress, and cancels it. -->
+          {@const isIncomplete = row.record?.status === 'incomplete'}
           <td>
             {row.name} <span class="quiet">{row.target}</span>
-            {#if row.record?.warning}<p class="quiet">{row.record.warning}</p>{/if}
+            {#if row.record?.warning && !isIncomplete}
+              <p class="quiet">{localTimes(row.record.warning)}</p>
+            {/if}
           </td>
           <td class="wide">{row.project}</td>
           <td>
@@ -145,6 +159,8 @@
           <td class="wide">
             {#if row.record && (isGone(row) || row.record.status === 'unreachable')}
               <State word="lost" text={row.record.status.replace('_', ' ')} />
+            {:else if row.record && isInactive(row)}
+              <State word={row.record.status} />
             {:else}
               <State
                 word={row.in_use ? 'active' : 'inactive'}
@@ -159,12 +175,17 @@
           </td>
           <td class="number wide">{typeof row.size === 'number' ? bytes(row.size) : '–'}</td>
           <td class="number">
+            {#if row.record?.status === 'present' && !row.record.disposable && (nodes.data || nodes.problem)}
+              <ActionButton action={startMove(row, nodes.data)} text="Move" />
+            {/if}
             {#if isGone(row)}
               <ActionButton action={reset(row)} text="Reset" />
-            {:else}
+            {:else if !isInactive(row) || row.record?.status === 'outdated'}
               <ActionButton action={save(row)} text="Download" />
             {/if}
-            {#if !row.in_use}<ActionButton action={remove(row)} text="Remove" />{/if}
+            {#if !row.in_use && !isIncomplete}
+              <ActionButton action={remove(row)} text="Remove" />
+            {/if}
           </td>
         {/snippet}
       </Table>
@@ -174,8 +195,15 @@
     manual="volumes"
     commands={{
       'List volumes': `orch volume ls${flags(scope)}`,
+      'List moves': `orch volume moves${flags(scope)}`,
       'Save all': `orch volume save --all DIR${flags(scope)}`,
       'Restore one': `orch volume restore NAME FILE${flags(scope)}`,
     }}
   />
 </div>
+
+<style>
+  td p {
+    white-space: normal;
+  }
+</style>

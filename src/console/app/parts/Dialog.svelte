@@ -12,6 +12,10 @@
   let problem = $state('');
   let credential = $state<Credential>();
   let works = $state(false);
+  let lastPlan = $state.raw<{ command: string; lines: string[] }>();
+  const command = $derived(action.command(values));
+  /** The result of the dry run with the current values. */
+  const plan = $derived(lastPlan?.command === command ? lastPlan.lines : undefined);
   let dialog: HTMLDialogElement;
 
   $effect(() => dialog.showModal());
@@ -19,7 +23,12 @@
   async function run(event: SubmitEvent): Promise<void> {
     event.preventDefault();
     works = true;
+    problem = '';
     try {
+      if (action.dryRun && !plan) {
+        lastPlan = { command, lines: await action.dryRun(values) };
+        return;
+      }
       const result = await action.run(values);
       talk.completed += 1;
       if (typeof result === 'string') {
@@ -28,8 +37,9 @@
       } else credential = result;
     } catch (error) {
       problem = localTimes(message(error));
+    } finally {
+      works = false;
     }
-    works = false;
   }
 </script>
 
@@ -91,13 +101,18 @@
       {/each}
       <div class="stack tight">
         <span class="quiet">From a shell:</span>
-        <Command text={action.command(values)} />
+        <Command text={command} />
       </div>
+      {#if plan}
+        <div class="card" role="status">
+          {#each plan as line, at (at)}<p>{line}</p>{/each}
+        </div>
+      {/if}
       {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
       <div class="row end">
         <button type="button" onclick={() => dialog.close()}>Cancel</button>
         <button class="first" class:danger={action.danger} disabled={works}>
-          {action.confirm}
+          {action.dryRun && !plan ? 'Dry run' : action.confirm}
         </button>
       </div>
     </form>{/if}
@@ -117,6 +132,9 @@
   }
   label.stack.tight {
     gap: 3px;
+  }
+  .card {
+    overflow-wrap: anywhere;
   }
   .end {
     justify-content: flex-end;

@@ -3,18 +3,18 @@
   const SIGNS: Record<string, [string, string]> = {
     good: [
       '✓',
-      'running complete successful succeeded ready healthy leader follower voter following finished active resolved synced applied',
+      'running complete successful succeeded ready healthy leader follower voter following finished active resolved synced applied done',
     ],
     busy: [
       '◔',
-      'starting updating stopping draining probation catching_up copying cut_over deleting syncing deploying progressing',
+      'starting updating stopping draining probation catching_up copying cut_over deleting syncing deploying progressing verifying incomplete',
     ],
     warn: [
       '▲',
       'pending degraded unstable paused suspect retrying notice learner rolled_back out_of_sync drifted held suspended orphaned',
     ],
     bad: ['✕', 'failed failing lost unhealthy unreachable aborted firing reverted blocked'],
-    quiet: ['■', 'stopped superseded left cancelled waiting inactive completed'],
+    quiet: ['■', 'stopped superseded left cancelled waiting inactive completed outdated discarded'],
   };
   const KNOWN = new Map(
     Object.entries(SIGNS).flatMap(([tone, [sign, words]]) =>

@@ -1,0 +1,1 @@
+import{xn as e}from"./index-BcAjPCgW.js";e();
