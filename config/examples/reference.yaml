@@ -298,6 +298,7 @@ trigger:                       # what starts runs, beside people; or a list
   # from: 2026-01-31T08:00:00Z # no run before this time
   # until: 2030-12-31          # no run after it
   # event: completed           # of job: load; or failed, deployed
+  # all_of: [load, check]      # with event, instead of job: when each has completed again
   # variable: settings/size    # when it is written
   # push: shop                 # for each new commit that this source applies
   # topic: shop/orders         # for each of its messages

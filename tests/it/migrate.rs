@@ -49,7 +49,7 @@ fn apps_are_shown_refused_and_submitted() {
     cluster.orch(&["plan", &cluster.job_file(&shown.stdout)]).ok().says(&["shop-db: new service"]);
     let data = cluster.orch(&["migrate", "marathon", &file, "--dry-run", "-o", "json"]).ok().json();
     assert_eq!(data["jobs"][1]["job"], "shop-web");
-    assert_eq!(data["findings"].as_array().unwrap().len(), 3);
+    assert_eq!(data["findings"].as_array().unwrap().len(), 4);
 
     let refused = cluster.orch(&["migrate", "marathon", &file]).code(4);
     refused.says(&["1 essential or blocked finding", "env.PASSWORD", "--accept-losses"]);

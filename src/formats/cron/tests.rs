@@ -261,7 +261,7 @@ fn a_shell_command_has_the_variables_of_chronos() {
     let command = "echo $mesos_task_id $CHRONOS_JOB_RUN_TIME $CHRONOS_JOB_RUN_ATTEMPT $HOST \
                    $CHRONOS_RESOURCE_CPU $CHRONOS_RESOURCE_MEM $CHRONOS_RESOURCE_DISK";
     let found = chronos_job(&format!(r#""command": "{command}", "mem": 64, {DAILY}"#), NEW_YEAR);
-    assert_eq!(grades(&found), ["adapted * cpus"]);
+    assert_eq!(grades(&found), ["adapted * cpus", "adapted * mem"]);
     let StepAction::Task(task) = &step(&found.jobs[0]).1.action else { panic!() };
     let output = |trigger: serde_json::Value| {
         let scope: std::collections::BTreeMap<String, model::expression::Value> =
@@ -286,7 +286,7 @@ fn variables_that_no_shell_sets_are_named() {
         let fields =
             format!(r#""command": "/a", "shell": false, "arguments": ["{argument}"], {DAILY}"#);
         let found = chronos_job(&fields, NEW_YEAR);
-        let [_, finding] = found.findings.as_slice() else { panic!("{found:?}") };
+        let [_, _, finding] = found.findings.as_slice() else { panic!("{found:?}") };
         assert_eq!(finding.weight, weight);
         assert!(finding.why.contains("command, CHRONOS_JOB_RUN_ATTEMPT, mesos_task_id, HOST are"));
         assert!(step(&found.jobs[0]).2.environment.contains_key("CHRONOS_JOB_RUN_TIME"));

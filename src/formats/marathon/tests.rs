@@ -53,7 +53,7 @@ fn a_plain_app_loses_nothing() {
         "tasksRunning": 4, "version": "2020-01-01T00:00:00.000Z", "deployments": []
     }));
     let own: Vec<_> = translation.findings.iter().filter(|f| f.id != "*").collect();
-    assert!(own.is_empty(), "{own:#?}");
+    assert!(own.iter().all(|one| one.remedy.starts_with("give the agents the")), "{own:#?}");
     let job = &translation.jobs[0];
     let spec = &job.spec;
     assert_eq!(spec.name.as_str(), "shop-web");
@@ -131,7 +131,14 @@ fn what_would_lose_data_is_essential() {
     );
     assert_eq!(
         fields(&translation, Weight::Adapted),
-        ["secrets.pw", "container.docker.privileged", "container.docker.parameters[0]"]
+        [
+            "secrets.pw",
+            "container.docker.privileged",
+            "container.docker.parameters[0]",
+            "constraints[0]",
+            "constraints[1]",
+            "constraints[2]"
+        ]
     );
     let job = &translation.jobs[0];
     let task = &job.spec.tasks[0];

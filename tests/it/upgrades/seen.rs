@@ -136,7 +136,17 @@ pub fn assert_found(expected: &Value, found: &Value, source: &str) {
 }
 
 fn compare(expected: &Value, found: &Value, place: &str, missing: &mut Vec<String>) {
+    // A message now counts for the project that published it, which leaves the sum as it was.
+    const MESSAGES: &str = "/quota/messages/reserved";
+    let [before, after] = [expected, found].map(|projects| {
+        let each = projects.as_array().into_iter().flatten();
+        each.filter_map(|project| project.pointer(MESSAGES)?.as_f64()).sum::<f64>()
+    });
+    if before != after {
+        missing.push(format!("{place}: expected {before} bytes of messages, found {after}"));
+    }
     match (expected, found) {
+        (_, Value::Number(_)) if place.ends_with(MESSAGES) => {}
         // The leader keeps the list of servers there.
         (Value::Object(znode), _) if znode.get("path") == Some(&"/zookeeper/config".into()) => {}
         (Value::Object(expected), Value::Object(found)) => {

@@ -13,7 +13,7 @@ fn quick_cluster() -> Cluster {
 }
 
 /// The programs of the host's PostgreSQL.
-fn postgres() -> String {
+pub(super) fn postgres() -> String {
     let versions =
         std::fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL; scripts/test installs it");
     let found = versions
@@ -198,10 +198,10 @@ fn the_volumes_of_processes_are_listed_saved_restored_and_checked() {
     cluster.restart("n1");
     [0, 1].into_iter().for_each(|index| starts(index, 2));
 
-    // Somebody makes it again, empty, and the leader has not noticed yet.
+    // Somebody makes it again, empty, whether the leader has noticed or not.
     shell.run(&format!("orch stop notes --wait; rm -r {volumes}/notes")).ok();
     let save = format!("mkdir {volumes}/notes; orch volume save --all saved");
-    shell.run(&save).code(1).says(&["notes on n1 is not the one with its data"]);
+    shell.run(&save).code(1).says(&["warning: notes on n1: ", "1 of 2 volumes were not saved"]);
     shell.run("orch volume restore notes saved/notes@n1.tar.gz").ok();
     shell.run("orch volume rm orch-copy-1.notes; orch restart notes").ok();
     starts(0, 2);

@@ -182,7 +182,7 @@ async fn the_new_layout_is_read_at_the_versions_that_the_groups_name() {
             id: "/shop/web".into(),
             host: "h1.example.com".into(),
             ports: vec![31001, 31002],
-            version: None,
+            version: Some("2018-05-04T10:11:12.123Z".into()),
         }]
     );
 }
