@@ -52,6 +52,7 @@ pub struct VolumeIdentity(pub String);
 
 impl VolumeIdentity {
     const ASSIGNED: &str = "id:";
+    const MOVED: &str = "moved-";
     const UNDATED: &str = "undated";
 
     /// That of a copy which an agent has given an ID.
@@ -67,6 +68,15 @@ impl VolumeIdentity {
     /// Whether an agent has given it, so that no other copy has it.
     pub fn is_assigned(&self) -> bool {
         self.0.starts_with(Self::ASSIGNED)
+    }
+
+    /// That of a copy which a move makes.
+    pub fn moved(id: u64) -> Self {
+        Self::assigned(&format!("{}{id:016x}", Self::MOVED))
+    }
+
+    pub fn is_moved(&self) -> bool {
+        self.id().is_some_and(|id| id.starts_with(Self::MOVED))
     }
 
     /// The ID in it, if it is assigned.

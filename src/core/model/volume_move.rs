@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::name::{JobId, NodeName, ProjectName};
+use super::name::{AllocId, JobId, NodeName, ProjectName};
 use super::time::{Millis, Timestamp};
 use super::volume::{VolumeId, VolumeIdentity};
 
@@ -36,6 +36,15 @@ impl MoveMembers {
     }
 }
 
+/// A volume that the old node has listed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveSource {
+    pub volume: VolumeId,
+    pub identity: VolumeIdentity,
+    /// That of an anonymous volume.
+    pub replica: Option<(JobId, u32)>,
+}
+
 /// A volume on both nodes, which may have different numbers for its copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovedVolume {
@@ -43,6 +52,8 @@ pub struct MovedVolume {
     pub source_identity: VolumeIdentity,
     pub target: VolumeId,
     pub target_identity: VolumeIdentity,
+    /// That of an anonymous volume.
+    pub replica: Option<(JobId, u32)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
@@ -132,6 +143,8 @@ impl VolumeMove {
 pub struct InactiveCopy {
     pub identity: VolumeIdentity,
     pub status: InactiveStatus,
+    /// Of an anonymous volume: its replica, and the last allocation for which it may have been made.
+    pub replica: Option<((JobId, u32), AllocId)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
@@ -139,8 +152,9 @@ pub struct InactiveCopy {
 pub enum InactiveStatus {
     /// The move with this ID writes it.
     Incomplete(u64),
-    /// A move has left it behind. `node` and `current` identify the copy that has the data now.
-    Outdated { since: Timestamp, node: NodeName, current: VolumeIdentity, is_anonymous: bool },
+    /// A move has left it behind. The rest identifies the copy that has the data now; for an anonymous
+    /// volume, which has no record, the named one that it has moved with.
+    Outdated { since: Timestamp, node: NodeName, volume: VolumeId, current: VolumeIdentity },
     /// Its agent may be removing it, so that no move can use it again.
     Discarded,
 }

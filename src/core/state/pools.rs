@@ -242,6 +242,8 @@ impl ApplyContext<'_> {
                 && self.state.allocs_on(&node.name).all(|alloc| alloc.ended())
                 && !self.state.nodes_with_data().contains_key(&node.name)
                 && self.state.volume_on(&node.name).is_none()
+                && (node.state != NodeState::Ready
+                    || self.state.volumes.inactive_volume_on(&node.name).is_none())
                 && !self.state.volumes().awaited().contains(&node.name);
         }
         if !is_current {

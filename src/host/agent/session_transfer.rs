@@ -176,7 +176,8 @@ impl VolumeTransfer<'_> {
         let (mut lock, copier) = (None, Arc::default());
         if !is_sender {
             lock = Some(self.lock().await?);
-            if self.presence().await? == VolumePresence::Absent {
+            let has_id = VolumeIdentity(self.request.identity.clone()).is_assigned();
+            if has_id && self.presence().await? == VolumePresence::Absent {
                 self.store.create_volume(&access.owner, self.request).await?;
             }
         }

@@ -99,7 +99,7 @@ fn message(state: &State, one: &VolumeMove) -> String {
             format!("{} to be ready on {}", job_in_words(job, project), one.data_node())
         }),
         _ if copying_moves(state).iter().all(|it| it.id != one.id) => {
-            Some("earlier moves".to_owned())
+            state.move_turn_wait(one).or(Some("earlier moves".to_owned()))
         }
         _ if one.progress.pass == 0 => Some("its size, and the images of its jobs".to_owned()),
         _ => state.move_stop_wait(one).filter(|_| one.progress.compared >= one.progress.size),
@@ -140,7 +140,7 @@ pub fn drain_volume(state: &State, one: &DrainedVolume<'_>) -> DrainVolume {
 /// The record of a copy that a move writes, or has left behind.
 pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> Option<CopyRecord> {
     let copy = state.volumes().inactive_copy(node, id)?;
-    let warning = match (&copy.status, state.outdated_until(id, copy)) {
+    let warning = match (&copy.status, state.outdated_until(copy)) {
         (InactiveStatus::Incomplete(id), _) => message(state, state.volumes().get_move(*id)?),
         (InactiveStatus::Discarded, _) => "it is removed once no container has it".to_owned(),
         (InactiveStatus::Outdated { since, node, .. }, until) => format!(

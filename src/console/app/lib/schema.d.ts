@@ -885,7 +885,8 @@ export interface components {
             replicas: string[];
             /**
              * @description `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
-             *     its jobs wait for an operator: `missing`, `replaced`, `node_removed`.
+             *     its jobs wait for an operator: `missing`, `replaced`, `node_removed`. No job gets those of a
+             *     move: `incomplete` before its switch, `outdated` after it, `discarded` until it is removed.
              */
             status: string;
             /** @description What an operator should know or do. */
@@ -1121,6 +1122,8 @@ export interface components {
         DrainRequest: {
             /** @description When everything left is stopped at once, for example `10m` [default: never]. */
             deadline?: string | null;
+            /** @description Move all named volumes with their jobs, not only those with `move: auto`. */
+            move_volumes?: boolean;
         };
         /** @description The drain of a node. */
         DrainRow: {
@@ -1131,6 +1134,20 @@ export interface components {
             overdue?: boolean;
             /** @description When it started. */
             since: components["schemas"]["Time"];
+            /** @description The volumes that follow the drain, and have not arrived yet. */
+            volumes?: components["schemas"]["DrainVolume"][];
+        };
+        /** @description A volume that follows a drain. */
+        DrainVolume: {
+            /** @description Its progress, or why it can't move. */
+            message: string;
+            /** @description Its name in the engine. */
+            name: string;
+            plan?: components["schemas"]["MovePlan"] | null;
+            /** @description Its project. */
+            project: string;
+            /** @description Its new node; absent if it can't move. */
+            to?: string | null;
         };
         /** @description Changes whether a node is eligible for new work. */
         EligibilityRequest: {
@@ -2243,25 +2260,104 @@ export interface components {
             /** @description Its subject. */
             subject: string;
         };
-        /** @description The move of a replica to another node. It stops only after its replacement is ready. */
-        MoveRow: {
-            /** @description Its current node. */
+        /** @description What a move takes along. */
+        MovePlan: {
+            /**
+             * Format: int64
+             * @description In a dry run: a rough estimate of the milliseconds for which they don't run.
+             */
+            estimated_pause_ms?: number | null;
+            /** @description The old node. */
             from: string;
-            /** @description The allocation. */
-            id: string;
+            /**
+             * Format: int64
+             * @description The ID of the move; absent in a dry run.
+             */
+            id?: number | null;
+            /** @description The jobs that are stopped for the last pass, and run on the new node afterwards. */
+            jobs: string[];
+            /** @description The new node. */
+            to: string;
+            /** @description The named volumes; in a dry run, also the anonymous ones. */
+            volumes: components["schemas"]["PlannedVolume"][];
+            /** @description What stays behind. */
+            warnings: string[];
+        };
+        /** @description Moves a volume, with all that has to stay with it. */
+        MoveRequest: {
+            /** @description Bytes a second, for example `20Mi` [default: no limit]. */
+            bandwidth?: string | null;
+            /** @description Only check it, measure the volumes and estimate the pause. */
+            dry_run?: boolean;
+            /** @description The node that has it. */
+            from: string;
+            /** @description That of processes, if containers have one of the same name there. */
+            process?: boolean;
+            /** @description The new node. */
+            to: string;
+        };
+        /** @description A move that is in progress, or has ended. */
+        MoveRow: {
+            /**
+             * Format: int64
+             * @description The limit, in bytes a second.
+             */
+            bandwidth?: number | null;
+            /** @description Whether it can be cancelled. */
+            cancellable: boolean;
+            /**
+             * Format: int64
+             * @description Those that this pass has compared.
+             */
+            compared: number;
+            /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
+            ended: boolean;
+            /** @description Why it has failed or was interrupted, or which job did not become ready. */
+            error?: string | null;
+            /** @description The old node. */
+            from: string;
+            /**
+             * Format: int64
+             * @description Its ID.
+             */
+            id: number;
+            /** @description The jobs that move with them. */
+            jobs: string[];
+            /** @description Its progress, or what it waits for, in words. */
+            message: string;
             /**
              * Format: int32
-             * @description The replica number.
+             * @description The number of the current pass, from 1; 0 before the first.
              */
-            index: number;
-            /** @description The job. */
-            job: string;
-            /** @description The owning project. */
+            pass: number;
+            /**
+             * Format: int64
+             * @description Milliseconds from the last stop of its jobs until they were ready again.
+             */
+            pause_ms?: number | null;
+            /** @description Its project. */
             project: string;
-            /** @description Its new node. */
+            /**
+             * Format: int64
+             * @description Bytes that all passes have sent.
+             */
+            sent: number;
+            /**
+             * Format: int64
+             * @description Bytes of the volumes; 0 before the first pass.
+             */
+            size: number;
+            /** @description When it began. */
+            started_at: components["schemas"]["Time"];
+            /**
+             * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
+             *     `cancelled`.
+             */
+            status: string;
+            /** @description The new node. */
             to: string;
-            /** @description The reason. */
-            why: string;
+            /** @description The named volumes; the first one was requested. */
+            volumes: string[];
         };
         /** @description A change of a name that a project owns. */
         NameRequest: {
@@ -3008,6 +3104,74 @@ export interface components {
                 seq: number;
                 /** @description Its subject. */
                 subject: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_MoveRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description The limit, in bytes a second.
+                 */
+                bandwidth?: number | null;
+                /** @description Whether it can be cancelled. */
+                cancellable: boolean;
+                /**
+                 * Format: int64
+                 * @description Those that this pass has compared.
+                 */
+                compared: number;
+                /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
+                ended: boolean;
+                /** @description Why it has failed or was interrupted, or which job did not become ready. */
+                error?: string | null;
+                /** @description The old node. */
+                from: string;
+                /**
+                 * Format: int64
+                 * @description Its ID.
+                 */
+                id: number;
+                /** @description The jobs that move with them. */
+                jobs: string[];
+                /** @description Its progress, or what it waits for, in words. */
+                message: string;
+                /**
+                 * Format: int32
+                 * @description The number of the current pass, from 1; 0 before the first.
+                 */
+                pass: number;
+                /**
+                 * Format: int64
+                 * @description Milliseconds from the last stop of its jobs until they were ready again.
+                 */
+                pause_ms?: number | null;
+                /** @description Its project. */
+                project: string;
+                /**
+                 * Format: int64
+                 * @description Bytes that all passes have sent.
+                 */
+                sent: number;
+                /**
+                 * Format: int64
+                 * @description Bytes of the volumes; 0 before the first pass.
+                 */
+                size: number;
+                /** @description When it began. */
+                started_at: components["schemas"]["Time"];
+                /**
+                 * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
+                 *     `cancelled`.
+                 */
+                status: string;
+                /** @description The new node. */
+                to: string;
+                /** @description The named volumes; the first one was requested. */
+                volumes: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3989,6 +4153,21 @@ export interface components {
             node: string;
             /** @description The reason. */
             reason: string;
+        };
+        /** @description A volume of a move. */
+        PlannedVolume: {
+            /**
+             * Format: int64
+             * @description Files and directories; only counted in a dry run.
+             */
+            files?: number | null;
+            /** @description Its name in the engine. */
+            name: string;
+            /**
+             * Format: int64
+             * @description Bytes, without holes; only measured in a dry run.
+             */
+            size?: number | null;
         };
         /** @description A rule that versions of a job break. */
         PolicyRefusal: {

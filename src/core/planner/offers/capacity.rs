@@ -24,7 +24,9 @@ impl Capacity {
         let gpu = (0..node.resources.gpu).filter(|gpu| used.gpus.used(*gpu) == 0).count() as u32;
         let mut ports = PortRanges(vec![node.port_range]);
         used.ports.iter().for_each(|(port, _)| ports.remove((*port, *port)));
-        let resources = Resources { gpu, gpu_milli: 0, ..node.resources.minus(used.resources) };
+        let kept = state.kept_for_moves(&node.name, None).unwrap_or_default();
+        let free = node.resources.minus(used.resources).minus(kept);
+        let resources = Resources { gpu, gpu_milli: 0, ..free };
         Self { resources, ports }
     }
 

@@ -108,8 +108,10 @@ impl<'s> PoolPlanner<'s> {
             found.map(|alloc| &alloc.job)
         });
         let is_awaited = state.volumes().awaited().contains(node);
+        let is_ready = state.node(node).is_some_and(|node| node.state == NodeState::Ready);
+        let moved = state.volumes().inactive_volume_on(node).filter(|_| is_ready);
         job.map(JobId::to_string)
-            .or_else(|| state.volume_on(node).map(|id| format!("volume {}", id.name)))
+            .or_else(|| state.volume_on(node).or(moved).map(|id| format!("volume {}", id.name)))
             .or_else(|| is_awaited.then(|| "volumes that it has not listed yet".to_owned()))
     }
 

@@ -308,7 +308,7 @@ impl<'s> Fleet<'s> {
             .or_else(|| job.needs_address.then(|| refusal::address_refusal(self.state, node))?)
             .or_else(|| refusal::usage_refusal(request, at, node, used, &job.spread))
             .or_else(|| {
-                let kept = self.state.kept_for_moves(&node.name, request.id)?;
+                let kept = self.state.kept_for_moves(&node.name, Some(request.id))?;
                 let free = node.resources.minus(used.resources).minus(kept);
                 free.lacks(job.spread.size).map(|resource| NodeRefusal::NoCapacity { resource })
             })

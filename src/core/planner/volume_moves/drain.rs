@@ -33,15 +33,21 @@ pub fn drained_volumes<'s>(
     all: bool,
 ) -> impl Iterator<Item = DrainedVolume<'s>> {
     let moving = state.volumes().moves().filter(|one| {
+        let is_down = || {
+            node.drain.as_ref().is_some_and(|drain| drain.since <= one.started_at)
+                && one.error.is_some()
+                && state.unready_member(one).is_some()
+        };
         one.order.from == node.name
-            && (one.phase.is_open() || (one.phase == MovePhase::Switched && one.is_active()))
+            && (one.phase.is_open()
+                || (one.phase == MovePhase::Switched && (one.is_active() || is_down())))
     });
     let moving = Vec::from_iter(moving.map(|one| DrainedVolume {
         volume: one.order.volume.clone(),
         project: &one.order.project,
         members: one.members.clone(),
         current: Some(one),
-        order: Ok(one.order.clone()),
+        order: one.error.clone().filter(|_| !one.is_active()).map_or(Ok(one.order.clone()), Err),
     }));
     let mut seen: BTreeSet<_> = moving.iter().flat_map(|one| one.members.volumes.clone()).collect();
     let following = state.volumes().on(&node.name).filter(move |(id, volume)| {

@@ -13,7 +13,7 @@ fn refused(order: &MoveOrder, job: &JobId, why: &NodeRefusal) -> String {
 }
 
 /// Checks the new node as if it were empty, also for jobs that don't run now.
-pub fn check_suitable(
+pub(super) fn check_suitable(
     state: &State,
     order: &MoveOrder,
     members: &MoveMembers,
@@ -28,6 +28,29 @@ pub fn check_suitable(
         let why = parts.find_map(|spec| refusal_when_empty(state, spec, node));
         why.map_or(Ok(()), |why| Err(refused(order, id, &why)))
     })
+}
+
+/// Also checks that nothing has taken the capacity or the fixed ports of stopped replicas there.
+pub fn check_still_free(
+    state: &State,
+    order: &MoveOrder,
+    members: &MoveMembers,
+) -> Result<(), String> {
+    check_suitable(state, order, members)?;
+    let (to, used) = (&order.to, state.node_use(&order.to));
+    let mut free =
+        state.node(to).map(|node| node.resources.minus(used.resources)).unwrap_or_default();
+    for (id, _, spec) in state.moved_services(members) {
+        let mut ports = spec.ports().filter_map(|port| port.host.zip(Some(port.protocol)));
+        if let Some((port, _)) = ports.find(|port| used.ports.contains(port)) {
+            return Err(format!("another job has taken port {port} on {to}; choose another node"));
+        }
+        if let Some(resource) = free.lacks(spec.reserved()) {
+            return Err(refused(order, id, &NodeRefusal::NoCapacity { resource }));
+        }
+        free = free.minus(spec.reserved());
+    }
+    Ok(())
 }
 
 /// Also places the replicas of services there, on trial. They must not have been stopped yet.

@@ -29,14 +29,19 @@ pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChang
         return changes;
     }
     for node in state.draining_nodes().filter(|node| node.state == NodeState::Ready) {
-        if active().all(|one| one.order.from != node.name) {
+        let is_held_up = |one: &VolumeMove| match one.stopped_at {
+            Some(_) => !is_ready(state, one.data_node()),
+            None => !is_ready(state, &one.order.to) || state.move_turn_wait(one).is_some(),
+        };
+        if active().all(|one| one.order.from != node.name || is_held_up(one)) {
             let all = node.drain.as_ref().is_some_and(|drain| drain.moves_volumes);
-            let next = drained_volumes(state, node, all).find_map(|one| one.order.ok());
+            let next = drained_volumes(state, node, all)
+                .find_map(|one| one.order.ok().filter(|_| one.current.is_none()));
             changes.extend(next.map(MoveChange::Start));
         }
     }
     for (node, volume, copy) in state.volumes().inactive_copies() {
-        if is_ready(state, node) && state.outdated_until(volume, copy).is_some_and(|at| at <= now) {
+        if is_ready(state, node) && state.outdated_until(copy).is_some_and(|at| at <= now) {
             changes.push(MoveChange::Expire { node: node.clone(), volume: volume.clone() });
         }
     }
@@ -54,6 +59,11 @@ fn next_change(state: &State, one: &VolumeMove, now: Timestamp) -> Option<MoveCh
         }
     }
     if one.phase.is_paused() {
+        if let Some(alloc) = state.move_holders(one).find(|alloc| alloc.is_active()) {
+            return Some(
+                MoveStep::Interrupt(format!("allocation {} was not stopped", alloc.id)).of(one),
+            );
+        }
         let lost = nodes(one).into_iter().find(|node| !is_ready(state, node))?;
         return Some(MoveStep::Interrupt(format!("node {lost} was lost")).of(one));
     }
@@ -78,6 +88,7 @@ pub fn copying_moves(state: &State) -> Vec<&VolumeMove> {
             all.count() < max && own.count() < max / 2
         };
         if has_turn(None, RUNNING_MOVES_MAX)
+            && state.move_turn_wait(one).is_none()
             && nodes(one).iter().all(|node| has_turn(Some(node), NODE_MOVES_MAX))
         {
             running.push(one);

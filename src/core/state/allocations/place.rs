@@ -241,6 +241,7 @@ impl ApplyContext<'_> {
         let id = AllocId(self.state.next_alloc);
         let address = self.state.networks.lease(spec, &row.node, id);
         self.work.add_each(usize::from(address.is_some()), cost::JOB);
+        let inactive = self.state.volumes.inactive_up_to(&row.job, row.index, &row.node);
         let volumes = self.reserve_volumes(&row.job, spec, row.index, &row.node).into();
         Allocation {
             id,
@@ -253,7 +254,7 @@ impl ApplyContext<'_> {
                 gpus: row.gpus.into(),
                 generation: self.stamp.index,
                 isolated_as: self.state.isolated_as(&row.job),
-                purged_up_to: self.state.purged_up_to(&row.job).into(),
+                purged_up_to: self.state.purged_up_to(&row.job).max(inactive).into(),
                 address,
                 volumes,
                 ..Grant::default()

@@ -315,7 +315,13 @@ impl State {
         let needs_one = replica.needs_the_one_copy(mount);
         let own = own.filter(|_| !(is_doubtful && replica.spec.runs_alone()));
         if let Some(own) = own {
-            return Ok(vec![self.restored_instead(replica, &mount.id, volume, own).unwrap_or(own)]);
+            let own = self.restored_instead(replica, &mount.id, volume, own).unwrap_or(own);
+            // A move since the snapshot has made one of the known copies outdated.
+            let all = is_doubtful.then_some(&volume.copies).into_iter().flatten();
+            let moved = all.filter(|(id, copy)| {
+                copy.identity.is_moved() && copy.last_write.is_none() && !volume.is_assigned(id)
+            });
+            return Ok([own].into_iter().chain(moved.map(|(id, _)| id)).collect());
         }
         if !needs_one {
             return Ok(Vec::from_iter(self.inherited(replica, mount, volume)));

@@ -71,8 +71,10 @@ fn check_volumes(node: &NodeName, volumes: &[DrainVolume]) -> Result<(), Failure
     let stay = volumes.iter().filter(|volume| volume.to.is_none()).map(|volume| &*volume.name);
     match Vec::from_iter(stay).join(", ").as_str() {
         "" => Ok(()),
-        names => Err(Failure::failed(format!("these volumes stay on {node}: {names}"))
-            .hint("orch volume move NAME --to NODE")),
+        names => {
+            Err(Failure::failed(format!("the drain of {node} is incomplete for volume {names}"))
+                .hint("orch volume move NAME --to NODE"))
+        }
     }
 }
 

@@ -66,7 +66,7 @@ fn plan_of(
     let sized = |one: &MoveInspection| PlannedVolume {
         size: Some(one.facts.bytes),
         files: Some(one.facts.files),
-        ..named(&one.volume)
+        ..named(&one.source.volume)
     };
     MovePlan {
         id: None,
@@ -127,8 +127,10 @@ pub(crate) async fn move_volume(
         }));
     }
     let members = state.check_move(&order, None).map_err(Problem::conflict)?;
-    for job in members.jobs().into_iter().filter(|job| state.job(job).is_some()) {
-        caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&job.project))?;
+    let jobs = members.jobs().into_iter().filter(|job| state.job(job).is_some());
+    let owners = members.volumes.iter().filter_map(|volume| catalog.owner(&volume.name));
+    for project in jobs.map(|job| job.project.clone()).chain(owners) {
+        caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&project))?;
     }
     let trial = (state.clone(), order.clone(), members.clone());
     blocking(&context, move || check_fit(&trial.0, &trial.1, &trial.2))

@@ -16,10 +16,10 @@ use crate::limits::MOVE_STALL_MS;
 use crate::model::time::Millis;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, VolumeMove};
 use crate::planner::NodeImages;
-use crate::planner::volume_moves::{check_fit, check_suitable, is_caught_up};
+use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
 use crate::rpc::v1::{TransferAction, TransferRequest};
 use crate::state::State;
-use crate::state::volumes::{MoveStep, job_in_words};
+use crate::state::volumes::{MoveChange, MoveStep, job_in_words};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// The state is read at most this often while an attempt waits.
@@ -48,9 +48,19 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
     let members = state.check_move(&one.order, Some(one.id)).map_err(MoveError::Failed)?;
     let found =
         inspect_move(&leader.agents, &state, (&one.order, &members, Some(one.id)), true).await?;
+    // An outdated copy that somebody has removed can't be made again with its creation time.
+    let listed = volumes_on(&leader.agents, &state, &one.order.to).await?;
+    for (node, volume, copy) in Vec::from_iter(state.volumes().inactive_copies()) {
+        let is_gone = || listed.iter().all(|found| id_of(found) != *volume);
+        let is_listed = *node == one.order.to && state.node(node).is_some_and(|it| it.has_engine());
+        if is_listed && !copy.identity.is_assigned() && is_gone() {
+            let (node, volume, identity) = (node.clone(), volume.clone(), copy.identity.clone());
+            leader.propose(MoveChange::Removed { node, volume, identity }).await?;
+        }
+    }
     drop(state);
     let size = found.iter().map(|source| source.facts.bytes).fold(0, u64::saturating_add);
-    let sources = found.into_iter().map(|source| (source.volume, source.identity)).collect();
+    let sources = found.into_iter().map(|found| found.source).collect();
     leader.propose(MoveStep::Prepare(sources).of(one)).await?;
     let prepared = leader.state().volumes().get_move(one.id).cloned();
     *one = prepared.filter(|now| now.epoch == one.epoch + 1).ok_or_else(superseded)?;
@@ -89,7 +99,7 @@ impl MoveAttempt<'_> {
         self.step(MoveStep::Verify).await?;
         futures::future::try_join(self.run_passes(&mut sessions, true), self.check_anonymous())
             .await?;
-        check_suitable(&self.leader.state(), order, members).map_err(MoveError::Failed)?;
+        check_still_free(&self.leader.state(), order, members).map_err(MoveError::Failed)?;
         self.step(MoveStep::Switch(self.progress())).await
     }
 

@@ -8,7 +8,7 @@ use crate::model::job::VolumeSource;
 use crate::model::name::{JobId, NodeName};
 use crate::model::resources::ByteSize;
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::model::volume_move::{MoveMembers, MoveOrder};
+use crate::model::volume_move::{MoveMembers, MoveOrder, MoveSource};
 use crate::rpc::v1::{EngineVolume, TransferAction, TransferRequest, VolumeFacts, VolumeRequest};
 use crate::state::State;
 use crate::state::volumes::CopyId;
@@ -16,8 +16,7 @@ use crate::state::volumes::CopyId;
 /// A volume on the old node.
 #[derive(Debug)]
 pub struct MoveInspection {
-    pub volume: VolumeId,
-    pub identity: VolumeIdentity,
+    pub source: MoveSource,
     pub facts: VolumeFacts,
 }
 
@@ -73,7 +72,7 @@ pub async fn inspect_move(
     let (mut all, mut needed) = (Vec::new(), 0u64);
     for source in sources {
         let volume = id_of(&source);
-        let target = state.move_target(&volume, to, own, &[]).map_err(MoveError::Failed)?;
+        let target = state.move_target(&volume, order, own, &[]).map_err(MoveError::Failed)?;
         let in_the_way = existing.iter().find(|other| {
             (id_of(other) == target && state.volumes().inactive_copy(to, &target).is_none())
                 || is_anonymous_member(state, members, to, other)
@@ -95,8 +94,9 @@ pub async fn inspect_move(
                 ByteSize(there.free_bytes)
             )));
         }
+        let replica = source.job.parse().ok().zip(source.replica);
         let identity = found_volume(source, order.project.clone()).identity;
-        all.push(MoveInspection { volume, identity, facts });
+        all.push(MoveInspection { source: MoveSource { volume, identity, replica }, facts });
     }
     Ok(all)
 }

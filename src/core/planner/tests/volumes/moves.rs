@@ -1,9 +1,11 @@
 //! Moves, with the leader's steps taken by hand.
 
 use super::*;
-use crate::model::volume_move::{InactiveStatus, MoveOrder, MovePhase, VolumeMove};
+use crate::model::volume_move::{InactiveStatus, MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};
-use crate::volume_moves::{check_fit, copying_moves, drained_volumes, is_caught_up, plan_moves};
+use crate::volume_moves::{
+    check_fit, check_still_free, copying_moves, drained_volumes, is_caught_up, plan_moves,
+};
 
 const DAY: Millis = Millis::from_secs(24 * 3600);
 
@@ -42,8 +44,11 @@ impl Site {
 
     fn prepare(&mut self) {
         let VolumeMove { order, members, .. } = self.last_move();
-        let source =
-            |id: &VolumeId| (id.clone(), self.disks[&CopyId::parse(id, &order.from).1].clone());
+        let source = |id: &VolumeId| MoveSource {
+            volume: id.clone(),
+            identity: self.disks[&CopyId::parse(id, &order.from).1].clone(),
+            replica: None,
+        };
         assert!(self.take(MoveStep::Prepare(members.volumes.iter().map(source).collect())));
         for copy in self.last_move().copies {
             self.disks.insert(CopyId::parse(&copy.target, &order.to).1, copy.target_identity);
@@ -154,7 +159,9 @@ fn an_outdated_copy_is_never_mounted_and_only_expires_beside_the_current_one() {
     assert_eq!([site.inactive("n0"), site.inactive("n1")], [Some("discarded"); 2]);
     // Its agent may be removing it.
     site.cluster.apply(MoveChange::Start(order("n2", "n0")).into());
-    assert!(!site.take(MoveStep::Prepare(vec![(data(), site.disks[&on("n2")].clone())])));
+    let source =
+        MoveSource { volume: data(), identity: site.disks[&on("n2")].clone(), replica: None };
+    assert!(!site.take(MoveStep::Prepare(vec![source])));
 }
 
 #[test]
@@ -166,7 +173,7 @@ fn a_group_returns_to_its_draining_node_if_the_move_fails_and_the_drain_tries_an
     site.drain("n0");
     site.prepare();
     site.pause();
-    assert!(site.nodes("app").is_empty());
+    assert!(site.nodes("app").is_empty() && site.run(plain("new", group)).is_empty());
     assert!(site.take(MoveStep::Fail("not enough free disk space".into())));
     site.lead();
     assert_eq!([site.nodes("db"), site.nodes("app")], [["n0"]; 2]);
@@ -238,6 +245,12 @@ fn replicas_with_their_own_copies_move_one_at_a_time_and_never_onto_another() {
     site.finish();
     assert_eq!(site.nodes("queue"), ["n1"; 3]);
     assert_eq!(site.cluster.state.volumes().get(&data()).unwrap().on(&on("n1").node).count(), 3);
+
+    // Each outdated copy is only overwritten with its own data.
+    let back = |number| {
+        site.cluster.state.move_target(&data().copy(number), &order("n1", "n0"), None, &[])
+    };
+    assert_eq!([back(1), back(2)], [Ok(data()), Ok(data().copy(1))]);
 }
 
 #[test]
@@ -274,4 +287,16 @@ fn passes_repeat_while_they_get_shorter() {
     {
         assert_eq!(is_caught_up(&Vec::from_iter(passes.iter().copied().map(Millis))), is_done);
     }
+}
+
+#[test]
+fn a_port_that_is_taken_during_the_pause_prevents_the_switch() {
+    let mut site = Site::new(FOURTH);
+    let port = "ports: ['5432:5432']";
+    site.run(near("n0", "db", "", &format!("replicas: 1, {port}")));
+    site.begin("n0", "n1");
+    site.pause();
+    site.run(plain("other", &format!("{port}, placement: {{ require: ['node.name == n1'] }}")));
+    let VolumeMove { order, members, .. } = site.last_move();
+    assert!(check_still_free(&site.cluster.state, &order, &members).unwrap_err().contains("5432"));
 }

@@ -9,7 +9,9 @@ use crate::model::node::NodeState;
 use crate::model::reason::Reason;
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
-use crate::model::volume_move::{InactiveStatus, MoveOrder, MovePhase, MoveProgress, VolumeMove};
+use crate::model::volume_move::{
+    InactiveStatus, MoveOrder, MovePhase, MoveProgress, MoveSource, VolumeMove,
+};
 use crate::state::allocations::truncate;
 use crate::state::volumes::{VolumeChange, job_in_words};
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, cost};
@@ -50,7 +52,7 @@ pub enum MoveChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MoveStep {
     /// An attempt begins, with these volumes of the old node. Its epoch is the next one.
-    Prepare(Vec<(VolumeId, VolumeIdentity)>),
+    Prepare(Vec<MoveSource>),
     Progress(MoveProgress),
     Stop,
     /// The replicas have ended.
@@ -110,7 +112,7 @@ impl ApplyContext<'_> {
             MoveChange::Drain { node, deadline } => return self.drain_node(node, *deadline, true),
             MoveChange::Expire { node, volume } => {
                 let known = self.state.volumes.inactive_copy(node, volume);
-                let until = known.and_then(|known| self.state.outdated_until(volume, known));
+                let until = known.and_then(|known| self.state.outdated_until(known));
                 if until.is_some_and(|until| until <= self.stamp.at) {
                     let known =
                         self.state.volumes.inactive.get_mut(&(node.clone(), volume.clone()));
@@ -177,10 +179,15 @@ impl ApplyContext<'_> {
 
     fn advance_move(&mut self, mut one: VolumeMove, step: &MoveStep) -> Result<(), String> {
         match (step, one.phase) {
-            (MoveStep::Prepare(sources), MovePhase::Copying) => {
+            (MoveStep::Prepare(sources), MovePhase::Copying) if one.stopped_at.is_none() => {
                 self.count_members(&one);
                 one.members = self.state.check_move(&one.order, Some(one.id))?;
-                if !one.members.volumes.iter().all(|id| sources.iter().any(|(own, _)| own == id)) {
+                if !one
+                    .members
+                    .volumes
+                    .iter()
+                    .all(|id| sources.iter().any(|source| source.volume == *id))
+                {
                     return Err(CHANGED.to_owned());
                 }
                 self.reserve_targets(&mut one, sources)?;

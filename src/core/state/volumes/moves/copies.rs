@@ -5,11 +5,13 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::OUTDATED_COPY_KEPT_MS;
-use crate::model::name::NodeName;
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::model::volume_move::{InactiveCopy, InactiveStatus, MovedVolume, VolumeMove};
+use crate::model::volume_move::{
+    InactiveCopy, InactiveStatus, MoveOrder, MoveSource, MovedVolume, VolumeMove,
+};
 use crate::state::volumes::{CopyId, FoundVolume, VolumeCopy, VolumeTable};
 use crate::state::{ApplyContext, State, cost};
 
@@ -20,6 +22,30 @@ impl VolumeTable {
         let first = first.filter(|(_, known)| known.is_substitute).map(|(copy, _)| copy.number);
         let is_free = |number: &u32| self.inactive_copy(node, &id.copy(*number)).is_none();
         first.or_else(|| (0..u32::MAX).find(is_free)).unwrap_or_default()
+    }
+
+    fn inactive_on(&self, node: &NodeName) -> impl Iterator<Item = (&VolumeId, &InactiveCopy)> {
+        let first = (node.clone(), VolumeId { name: String::new(), is_process: false });
+        let own = self.inactive.range(first..).take_while(move |((other, _), _)| other == node);
+        own.map(|((_, id), copy)| (id, copy))
+    }
+
+    /// A copy that a move writes on a node, or has left there for now.
+    pub fn inactive_volume_on(&self, node: &NodeName) -> Option<&VolumeId> {
+        let mut all = self.inactive_on(node);
+        all.find(|(_, copy)| copy.status != InactiveStatus::Discarded).map(|(id, _)| id)
+    }
+
+    /// The allocation up to which the anonymous volumes of a replica on a node are inactive.
+    pub(crate) fn inactive_up_to(
+        &self,
+        job: &JobId,
+        index: u32,
+        node: &NodeName,
+    ) -> Option<AllocId> {
+        let all = (!self.inactive.is_empty()).then(|| self.inactive_on(node))?;
+        let all = all.filter_map(|(_, copy)| copy.replica.as_ref());
+        all.filter(|(own, _)| (&own.0, own.1) == (job, index)).map(|(_, last)| *last).max()
     }
 
     /// Gives up what a move has written, except `kept`.
@@ -36,25 +62,33 @@ impl VolumeTable {
 }
 
 impl State {
-    /// The name that a copy gets on a node, in the move `own`, which has `taken` others.
+    /// The name that a copy gets on the new node, in the move `own`, which has `taken` others.
     ///
     /// # Errors
     /// The node has another copy, and its replicas would share that.
     pub fn move_target(
         &self,
         source: &VolumeId,
-        node: &NodeName,
+        MoveOrder { from, to: node, .. }: &MoveOrder,
         own: Option<u64>,
         taken: &[MovedVolume],
     ) -> Result<VolumeId, String> {
         let (id, number) = VolumeId::of_copy(&source.name, source.is_process);
         let volume = self.volumes.get(&id);
+        let known = volume.and_then(|one| one.copies.get(&CopyId { node: from.clone(), number }));
+        // The outdated copy of other data may be the last one of that.
+        let may_overwrite = |copy: &InactiveCopy| match &copy.status {
+            InactiveStatus::Incomplete(id) => Some(*id) == own,
+            InactiveStatus::Outdated { node, current, .. } => {
+                node == from && known.is_none_or(|known| known.identity == *current)
+            }
+            InactiveStatus::Discarded => true,
+        };
         let is_free = |number: &u32| {
-            let status = self.volumes.inactive_copy(node, &id.copy(*number)).map(|it| &it.status);
             let copy = CopyId { node: node.clone(), number: *number };
             volume.is_none_or(|volume| !volume.copies.contains_key(&copy))
                 && taken.iter().all(|other| other.target != id.copy(*number))
-                && !matches!(status, Some(InactiveStatus::Incomplete(other)) if Some(*other) != own)
+                && self.volumes.inactive_copy(node, &id.copy(*number)).is_none_or(may_overwrite)
         };
         let jobs = volume.iter().flat_map(|one| one.users.keys()).filter_map(|job| self.job(job));
         let mut mounts = jobs.flat_map(|job| self.mounts_of(job.spec(), &id)).flatten();
@@ -70,14 +104,15 @@ impl State {
     }
 
     /// When an outdated copy is removed; none while the copy that replaced it is not known to be there.
-    pub fn outdated_until(&self, named: &VolumeId, copy: &InactiveCopy) -> Option<Timestamp> {
-        let InactiveStatus::Outdated { since, node, current, is_anonymous } = &copy.status else {
+    pub fn outdated_until(&self, copy: &InactiveCopy) -> Option<Timestamp> {
+        let InactiveStatus::Outdated { since, node, volume: named, current } = &copy.status else {
             return None;
         };
         self.node(node).filter(|node| node.state == NodeState::Ready)?;
         let volume = self.volumes.get(&VolumeId::of_copy(&named.name, named.is_process).0);
         let mut copies = volume.into_iter().flat_map(|volume| volume.on(node));
-        (*is_anonymous || copies.any(|(_, one)| !one.is_gone() && one.identity == *current))
+        copies
+            .any(|(_, one)| !one.is_gone() && one.identity == *current)
             .then(|| *since + Millis(OUTDATED_COPY_KEPT_MS))
     }
 }
@@ -88,12 +123,14 @@ impl ApplyContext<'_> {
     pub(super) fn reserve_targets(
         &mut self,
         one: &mut VolumeMove,
-        sources: &[(VolumeId, VolumeIdentity)],
+        sources: &[MoveSource],
     ) -> Result<(), String> {
         let to = &one.order.to;
         let mut copies: Vec<MovedVolume> = Vec::new();
-        for (source, source_identity) in sources.iter().cloned() {
-            let target = self.state.move_target(&source, to, Some(one.id), &copies)?;
+        for MoveSource { volume: source, identity: source_identity, replica } in
+            sources.iter().cloned()
+        {
+            let target = self.state.move_target(&source, &one.order, Some(one.id), &copies)?;
             let seed =
                 format!("{} {} {} {}", self.state.cluster_id, self.stamp.at.0, one.id, target.name);
             let target_identity = match self.state.volumes.inactive_copy(to, &target) {
@@ -104,13 +141,16 @@ impl ApplyContext<'_> {
                     ));
                 }
                 Some(known) => known.identity.clone(),
-                None => VolumeIdentity::assigned(&format!("{:016x}", xxh3_64(seed.as_bytes()))),
+                None => VolumeIdentity::moved(xxh3_64(seed.as_bytes())),
             };
-            copies.push(MovedVolume { source, source_identity, target, target_identity });
+            copies.push(MovedVolume { source, source_identity, target, target_identity, replica });
         }
         self.state.volumes.discard_targets(one, &copies);
-        for MovedVolume { target, target_identity: identity, .. } in copies.iter().cloned() {
-            let copy = InactiveCopy { identity, status: InactiveStatus::Incomplete(one.id) };
+        for MovedVolume { target, target_identity: identity, replica, .. } in copies.iter().cloned()
+        {
+            let replica = replica.zip(Some(AllocId(self.state.next_alloc)));
+            let copy =
+                InactiveCopy { identity, status: InactiveStatus::Incomplete(one.id), replica };
             self.state.volumes.inactive.insert((to.clone(), target), copy);
         }
         one.copies = copies;
@@ -135,7 +175,7 @@ impl ApplyContext<'_> {
         for copy in &one.copies {
             self.work.add_each(table.inactive.len(), cost::SCAN);
             table.inactive.remove(&(to.clone(), copy.target.clone()));
-            table.mark_outdated(one, copy, self.stamp.at);
+            table.mark_outdated(one, copy, self.stamp.at, AllocId(self.state.next_alloc));
             let (id, old) = CopyId::parse(&copy.source, from);
             let (_, new) = CopyId::parse(&copy.target, to);
             let Some(known) = table.copy_mut(&id, &old).cloned() else { continue };
@@ -186,24 +226,39 @@ impl ApplyContext<'_> {
 
 impl VolumeTable {
     /// Also lets the copies that earlier moves have left depend on the new one.
-    fn mark_outdated(&mut self, one: &VolumeMove, moved: &MovedVolume, since: Timestamp) {
+    fn mark_outdated(
+        &mut self,
+        one: &VolumeMove,
+        moved: &MovedVolume,
+        since: Timestamp,
+        last: AllocId,
+    ) {
+        let MoveOrder { from, to, volume: root, .. } = &one.order;
+        let named = one.copies.iter().find(|it| moved.replica.is_some() && it.source == *root);
+        let named = named.unwrap_or(moved);
         let outdated = |since| InactiveStatus::Outdated {
             since,
-            node: one.order.to.clone(),
-            current: moved.target_identity.clone(),
-            is_anonymous: !one.members.volumes.contains(&moved.source),
+            node: to.clone(),
+            volume: named.target.clone(),
+            current: named.target_identity.clone(),
         };
-        let base = |copy: &VolumeId| VolumeId::of_copy(&copy.name, copy.is_process).0;
-        for (key, known) in &self.inactive.clone() {
-            if let InactiveStatus::Outdated { since, node, current, .. } = &known.status
-                && (node, current) == (&one.order.from, &moved.source_identity)
-                && base(&key.1) == base(&moved.source)
+        for (key, mut known) in self.inactive.clone() {
+            if let InactiveStatus::Outdated { since, node, volume, current } = &known.status
+                && (node, volume, current) == (from, &moved.source, &moved.source_identity)
             {
-                let known = InactiveCopy { status: outdated(*since), ..known.clone() };
-                self.inactive.insert(key.clone(), known);
+                known.status = outdated(*since);
+            }
+            // It must not hide the volumes that its replica brings along.
+            known.replica.take_if(|(own, _)| key.0 == *to && Some(&*own) == moved.replica.as_ref());
+            if self.inactive.get(&key) != Some(&known) {
+                self.inactive.insert(key, known);
             }
         }
-        let old = InactiveCopy { identity: moved.source_identity.clone(), status: outdated(since) };
-        self.inactive.insert((one.order.from.clone(), moved.source.clone()), old);
+        let old = InactiveCopy {
+            identity: moved.source_identity.clone(),
+            status: outdated(since),
+            replica: moved.replica.clone().zip(Some(last)),
+        };
+        self.inactive.insert((from.clone(), moved.source.clone()), old);
     }
 }

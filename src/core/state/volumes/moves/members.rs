@@ -38,6 +38,20 @@ impl State {
             return Err(format!("node {name} {why}"));
         }
         let members = self.move_members(volume, from, project)?;
+        // Its caller's permissions were checked for the projects that it had.
+        let begun = own.and_then(|id| self.volumes.get_move(id)).filter(|_| !order.is_for_drain);
+        let is_foreign = |job: &&JobId| {
+            begun.is_some_and(|one| {
+                job.project != *project
+                    && one.members.jobs().iter().all(|it| it.project != job.project)
+            })
+        };
+        if let Some(job) = members.jobs().into_iter().find(is_foreign) {
+            return Err(format!(
+                "{} now has to move too; start the move again",
+                job_in_words(job, project)
+            ));
+        }
         let others =
             || self.volumes.moves().filter(|one| one.phase.is_open() && Some(one.id) != own);
         for member in &members.volumes {
@@ -47,7 +61,7 @@ impl State {
                     member.name, other.order.to
                 ));
             }
-            self.move_target(member, to, own, &[])?;
+            self.move_target(member, order, own, &[])?;
         }
         if others().filter(|other| other.order.project == *project).count() >= PROJECT_MOVES_MAX {
             return Err(format!(
@@ -215,6 +229,16 @@ impl State {
 
     /// What a move waits for before it stops its replicas.
     pub fn move_stop_wait(&self, one: &VolumeMove) -> Option<String> {
+        let run = self.move_holders(one).find(|alloc| {
+            let kind = self.job(&alloc.job).map(|job| job.spec().kind);
+            alloc.is_active() && kind.is_some_and(|kind| !matches!(kind, JobKind::Service { .. }))
+        });
+        let run = run.map(|alloc| job_in_words(&alloc.job, &one.order.project));
+        self.move_turn_wait(one).or(run.map(|name| format!("the run of {name} to end")))
+    }
+
+    /// That part of it during which it leaves its turn to others, which it may be waiting for.
+    pub fn move_turn_wait(&self, one: &VolumeMove) -> Option<String> {
         if one.stopped_at.is_some() {
             return Some(format!("its jobs to be ready on {} again", one.order.from));
         }
@@ -222,7 +246,7 @@ impl State {
             let job = self.job(&alloc.job)?;
             let name = job_in_words(&alloc.job, &one.order.project);
             if !matches!(job.spec().kind, JobKind::Service { .. }) {
-                return Some(format!("the run of {name} to end"));
+                return None;
             }
             let stays = |index: &u32| !one.members.replicas.contains(&(alloc.job.clone(), *index));
             let others = || (0..job.replicas()).filter(stays);

@@ -30,7 +30,12 @@ impl State {
                 bound.is_none_or(|node| *node == one.order.from)
                     && !self.mounts_of(replica.spec, &id).is_empty()
             });
-            let volume = shared.or(is_member.then_some(&one.order.volume));
+            let is_in_group = replica.spec.placement.together.iter().any(|name| {
+                let mut group = self.group(&replica.job.project, name);
+                bound.is_none()
+                    && group.any(|(id, _)| one.members.replicas.contains(&(id.clone(), 0)))
+            });
+            let volume = shared.or((is_member || is_in_group).then_some(&one.order.volume));
             if let Some(volume) = volume.filter(|_| one.phase.is_paused()) {
                 let (volume, to) = (volume.name.clone(), one.order.to.clone());
                 return Err(VolumeWait::Moving { volume, to });
@@ -54,13 +59,15 @@ impl State {
 
     /// The capacity of a node that a job has to leave to stopped replicas, which may start on either
     /// node of their move.
-    pub fn kept_for_moves(&self, node: &NodeName, job: &JobId) -> Option<Resources> {
+    pub fn kept_for_moves(&self, node: &NodeName, job: Option<&JobId>) -> Option<Resources> {
         let here = || {
             self.stopping_moves().filter(|one| {
                 one.data_node() == node || (one.phase.is_paused() && one.order.to == *node)
             })
         };
-        if self.volumes.stopping.is_empty() || here().any(|one| one.members.jobs().contains(job)) {
+        if self.volumes.stopping.is_empty()
+            || here().any(|one| job.is_some_and(|job| one.members.jobs().contains(job)))
+        {
             return None;
         }
         let replicas = here().flat_map(|one| self.moved_services(&one.members));
