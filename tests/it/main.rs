@@ -15,6 +15,7 @@ mod architecture;
 mod bad_input;
 mod bench_schedule;
 mod bench_mesos;
+mod bench_volume;
 mod chronos;
 mod cluster_network;
 mod completion;

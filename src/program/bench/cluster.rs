@@ -15,6 +15,7 @@ use crate::view::deployment::DeploymentRow;
 use crate::view::job::{JobRow, SubmitReply};
 use crate::view::node::NodeRow;
 use crate::view::run::{RunRow, RunStatus};
+use crate::view::volume_move::MoveRow;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -136,6 +137,28 @@ impl ClusterClient {
         self.send_checked(self.request(Method::POST, url).json(&json!({ "eligible": true })))
             .await
             .map(drop)
+    }
+
+    /// Writes a variable.
+    pub(super) async fn put_variable(&self, path: &str, value: String) -> Result<(), BenchError> {
+        let url = self.url(&format!("variables/{path}"));
+        self.send_checked(self.request(Method::PUT, url).body(value)).await.map(drop)
+    }
+
+    /// Starts the move of a volume between two nodes.
+    pub(super) async fn move_volume(
+        &self,
+        name: &str,
+        [from, to]: [&str; 2],
+    ) -> Result<(), BenchError> {
+        let request = self.request(Method::POST, self.url(&format!("volumes/{name}/move")));
+        self.send_checked(request.json(&json!({ "from": from, "to": to }))).await.map(drop)
+    }
+
+    /// Returns the moves of volumes, newest first.
+    pub(super) async fn volume_moves(&self) -> Result<Vec<MoveRow>, BenchError> {
+        let page: Page<MoveRow> = self.read("volume-moves").await?;
+        Ok(page.items)
     }
 
     /// Purges a job if it exists, and waits until it is gone.

@@ -26,6 +26,9 @@ pub enum BenchError {
     /// A case of `orch bench schedule` could not run, or failed its check.
     #[error("{0}")]
     Schedule(String),
+    /// The file system or another program failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
     /// A generated name is not valid.
     #[error(transparent)]
     Name(#[from] NameError),

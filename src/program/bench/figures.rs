@@ -7,7 +7,7 @@ use serde::Serialize;
 pub struct FigureRow {
     /// What was measured.
     pub what: &'static str,
-    /// Unit: `s`, `ms`, `1/s`, `cores`, `MiB`, `B` or empty.
+    /// Unit: `s`, `ms`, `1/s`, `cores`, `MiB`, `MB`, `MB/s`, `B` or empty.
     pub unit: &'static str,
     /// The value, or the median of a distribution.
     pub value: f64,

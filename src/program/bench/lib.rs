@@ -56,6 +56,7 @@ mod topology;
 pub mod tree;
 mod warm_steps;
 mod tunnel;
+mod volume;
 mod workers;
 pub mod workflow;
 pub mod writes;

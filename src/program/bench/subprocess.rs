@@ -33,11 +33,20 @@ pub(super) fn free_address() -> Result<String, BenchError> {
 impl ServerProcess {
     /// Starts one with its data below `dir`, and waits until it answers.
     pub(super) async fn start(dir: &Path, name: &str, more: &[&str]) -> Result<Self, BenchError> {
-        let (api, rpc) = (free_address()?, free_address()?);
+        Self::start_with(dir, name, free_address()?, |command| command.args(more)).await
+    }
+
+    /// The same with this gRPC address, and any change to its command.
+    pub(super) async fn start_with(
+        dir: &Path,
+        name: &str,
+        rpc: String,
+        adjust: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Result<Self, BenchError> {
+        let api = free_address()?;
         let program = std::env::current_exe().map_err(BenchError::api)?;
-        let process = Command::new(program)
-            .args(["server", "--insecure", "--name", name, "--api-addr", &api, "--rpc-addr", &rpc])
-            .args(more)
+        let process = adjust(Command::new(program).arg("server"))
+            .args(["--insecure", "--name", name, "--api-addr", &api, "--rpc-addr", &rpc])
             .arg("--data-dir")
             .arg(dir.join(name))
             .env("ORCH_LOG", "error")

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::ScheduleBenchArgs;
+use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
 use crate::zookeeper::client::Ensemble;
 
@@ -19,6 +20,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench workflow                               steps of workflows per second, and their overhead
   orch bench proxy                                  requests through orch's proxy and HAProxy
   orch bench network                                cluster networks, compared with wireguard-go
+  orch bench volume                                 moves of volumes: pause, speed and memory
   orch bench alerts                                 CPU time of 1,000 alert rules
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
@@ -176,6 +178,8 @@ pub enum BenchVerb {
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
         runs: u32,
     },
+    /// Move volumes between two network namespaces, and copy with rsync for comparison; needs root
+    Volume(VolumeBenchArgs),
     /// Score the anomaly detector on series with labelled anomalies
     Anomalies {
         /// Directory with windows.json and the CSV files that it lists
@@ -431,4 +435,39 @@ pub struct MesosBenchArgs {
     /// Directory for the servers' data [default: the one for temporary files]
     #[arg(long)]
     pub dir: Option<PathBuf>,
+}
+
+/// Flags of `orch bench volume`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct VolumeBenchArgs {
+    /// Run only these measurements
+    #[arg(long, value_delimiter = ',', default_value = "postgres,copy,small-files,large-file")]
+    pub only: Vec<VolumePart>,
+    /// Size of PostgreSQL's tables and indexes
+    #[arg(long, value_name = "SIZE", default_value = "1G")]
+    pub database_size: ByteSize,
+    /// Size of the volume that rsync copies too
+    #[arg(long, value_name = "SIZE", default_value = "2G")]
+    pub copy_size: ByteSize,
+    /// Number of small files
+    #[arg(long, default_value_t = 1_000_000)]
+    pub files: u32,
+    /// Size of the large file
+    #[arg(long, value_name = "SIZE", default_value = "10G")]
+    pub file_size: ByteSize,
+    /// Time between filling the volume and moving it, for postgres and copy
+    #[arg(long, value_name = "TIME", default_value = "70s")]
+    pub warm_up: Millis,
+    /// Directory on the disk to measure [default: the one for temporary files]
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+}
+
+/// What `orch bench volume` measures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum VolumePart {
+    Postgres,
+    Copy,
+    SmallFiles,
+    LargeFile,
 }

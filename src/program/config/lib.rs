@@ -32,7 +32,9 @@ mod trace_flags;
 mod zk_flags;
 
 pub use self::acme_flags::AcmeFlags;
-pub use self::bench_flags::{BenchArgs, BenchVerb, MesosBenchArgs, PartArg, WorkloadArg};
+pub use self::bench_flags::{
+    BenchArgs, BenchVerb, MesosBenchArgs, PartArg, VolumeBenchArgs, VolumePart, WorkloadArg,
+};
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::bench_schedule_flags::{ScheduleBenchArgs, ScheduleCase};
 pub use self::chronos_flags::ChronosFlags;

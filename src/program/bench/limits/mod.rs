@@ -14,6 +14,7 @@ mod others;
 mod runs;
 mod sources;
 mod topics;
+mod volume_moves;
 
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ fn cases() -> impl Iterator<Item = &'static Case> {
         sources::CASES,
         topics::CASES,
         frameworks::CASES,
+        volume_moves::CASES,
         others::CASES,
     ]
     .into_iter()

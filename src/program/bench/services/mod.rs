@@ -69,7 +69,7 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<ServicesReport
     Ok(ServicesReport { facts, rows })
 }
 
-async fn interrupted() {
+pub(crate) async fn interrupted() {
     let interrupt = tokio::signal::ctrl_c();
     match signal(SignalKind::terminate()) {
         Ok(mut terminate) => tokio::select! {

@@ -1,0 +1,107 @@
+//! The cases of a move of volumes. Finding its members reads the old node's allocations and volumes.
+
+use super::cluster::{
+    PROJECT, StateBuilder, joined, named, node, parsed, place, report, spec, submit,
+};
+use super::{Case, case};
+use crate::model::allocation::AllocStatus;
+use crate::model::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX};
+use crate::model::node::NodeSpec;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume_move::{MoveOrder, MoveProgress, MoveSource};
+use crate::state::Command;
+use crate::state::volumes::{FoundVolume, MoveChange, MoveStep, VolumeChange, VolumeListing};
+use orch_rpc::limits::NODE_VOLUMES_MAX;
+
+pub(super) const CASES: &[Case] = &[
+    case("start a move of 128 jobs that share 64 volumes", |cluster| {
+        add_members(cluster, MOVE_VOLUMES_MAX);
+        vec![start()]
+    }),
+    case("start such a move, from a node with 20,000 replicas and 10,000 volumes", |cluster| {
+        full_node(cluster);
+        vec![start()]
+    }),
+    case("prepare such a move", |cluster| vec![prepare(cluster)]),
+    case("stop the jobs of such a move", |cluster| vec![stop(cluster)]),
+    case("switch such a move", |cluster| {
+        let stop = stop(cluster);
+        let jobs = 0..cluster.size(MOVE_REPLICAS_MAX);
+        let allocs: Vec<_> = jobs.flat_map(|number| cluster.live(&format!("j{number}"))).collect();
+        cluster.apply([stop, report(parsed("n0"), &allocs, AllocStatus::Stopped)]);
+        cluster.apply([step(cluster, MoveStep::Verify)]);
+        vec![step(cluster, MoveStep::Switch(MoveProgress::default()))]
+    }),
+];
+
+fn volume(number: usize) -> (VolumeId, VolumeIdentity) {
+    let id = VolumeId { name: format!("v{number}"), is_process: false };
+    (id, VolumeIdentity::assigned(&format!("{number:016x}")))
+}
+
+/// A group of jobs on `n0` that all mount the same volumes, of the `listed` ones that it has.
+fn add_members(cluster: &mut StateBuilder, listed: usize) {
+    let current = |number| NodeSpec { version: env!("CARGO_PKG_VERSION").into(), ..node(number) };
+    cluster.apply([0, 1].map(|number| Command::RegisterNode { spec: current(number) }));
+    let found = |(id, identity)| FoundVolume {
+        id,
+        number: 0,
+        project: parsed(PROJECT),
+        identity,
+        size: None,
+        has_driver: false,
+    };
+    let listing = VolumeListing {
+        node: parsed("n0"),
+        agent_id: 1,
+        since: cluster.state.stamp().index,
+        has_containers: false,
+        has_processes: false,
+        volumes: (0..cluster.size(listed)).map(volume).map(found).collect(),
+    };
+    cluster.apply([VolumeChange::Listed(listing).into()]);
+    let mounts = joined(cluster.size(MOVE_VOLUMES_MAX), ", ", |n| format!("'v{n}:/v{n}'"));
+    let member = spec(&format!(
+        "{{ job: a, image: a, replicas: 1, placement: {{ together: app }}, \
+         volumes: [{mounts}] }}"
+    ));
+    for name in (0..cluster.size(MOVE_REPLICAS_MAX)).map(|number| format!("j{number}")) {
+        cluster.apply([submit(named(&member, &name))]);
+        cluster.apply(place(&name, [(0, 0, None)].into_iter()));
+        let allocs = cluster.live(&name);
+        assert_eq!(allocs.len(), 1, "{name} is placed");
+        cluster.apply([report(parsed("n0"), &allocs, AllocStatus::Running)]);
+    }
+}
+
+fn full_node(cluster: &mut StateBuilder) {
+    cluster.begin_with("volume move", |cluster| {
+        cluster.fleet();
+        add_members(cluster, NODE_VOLUMES_MAX);
+    });
+}
+
+fn start() -> Command {
+    let (project, from, to) = (parsed(PROJECT), parsed("n0"), parsed("n1"));
+    let order =
+        MoveOrder { project, volume: volume(0).0, from, to, bandwidth: None, is_for_drain: false };
+    MoveChange::Start(order).into()
+}
+
+fn step(cluster: &StateBuilder, step: MoveStep) -> Command {
+    step.of(cluster.state.volumes().moves().next().expect("a move")).into()
+}
+
+fn prepare(cluster: &mut StateBuilder) -> Command {
+    full_node(cluster);
+    cluster.apply([start()]);
+    let source = |(volume, identity)| MoveSource { volume, identity, replica: None };
+    let sources = (0..cluster.size(MOVE_VOLUMES_MAX)).map(volume).map(source);
+    step(cluster, MoveStep::Prepare(sources.collect()))
+}
+
+fn stop(cluster: &mut StateBuilder) -> Command {
+    let prepare = prepare(cluster);
+    cluster.apply([prepare]);
+    step(cluster, MoveStep::Stop)
+}
