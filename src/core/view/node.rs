@@ -88,7 +88,7 @@ pub struct DrainRow {
     /// Allocations that have not ended yet, those that can't move first.
     #[serde(default)]
     pub left: Vec<DrainLeft>,
-    /// The volumes that follow the drain, and have not arrived yet.
+    /// The volumes that follow the drain, and have not arrived yet; the first 50.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<crate::volume_move::DrainVolume>,
 }

@@ -66,7 +66,7 @@ pub struct PlannedVolume {
 
 /// A move that is in progress, or has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct MoveRow {
+pub struct VolumeMoveRow {
     /// Its ID.
     pub id: u64,
     /// Its project.

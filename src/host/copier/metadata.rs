@@ -53,7 +53,7 @@ pub(crate) fn read(handle: &File, stat: &Stat, path: &[u8]) -> io::Result<TreeEn
 
 fn attributes(path: &str) -> io::Result<Vec<ExtendedAttribute>> {
     let mut all = Vec::new();
-    if matches!(fs::listxattr(path, &mut [0u8; 0]), Ok(0) | Err(Errno::NOTSUP)) {
+    if matches!(fs::listxattr(path, &mut [0u8; 1]), Ok(0) | Err(Errno::NOTSUP)) {
         return Ok(all);
     }
     let mut buffer = vec![0; 2 * ATTRIBUTE_BYTES];

@@ -15,7 +15,7 @@ use crate::view::deployment::DeploymentRow;
 use crate::view::job::{JobRow, SubmitReply};
 use crate::view::node::NodeRow;
 use crate::view::run::{RunRow, RunStatus};
-use crate::view::volume_move::MoveRow;
+use crate::view::volume_move::VolumeMoveRow;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -156,8 +156,8 @@ impl ClusterClient {
     }
 
     /// Returns the moves of volumes, newest first.
-    pub(super) async fn volume_moves(&self) -> Result<Vec<MoveRow>, BenchError> {
-        let page: Page<MoveRow> = self.read("volume-moves").await?;
+    pub(super) async fn volume_moves(&self) -> Result<Vec<VolumeMoveRow>, BenchError> {
+        let page: Page<VolumeMoveRow> = self.read("volume-moves").await?;
         Ok(page.items)
     }
 

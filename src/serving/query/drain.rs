@@ -12,11 +12,15 @@ use crate::state::{Job, State};
 use crate::view::node::{DrainLeft, DrainRow};
 use crate::view::reason::Render;
 
+/// Each of them is placed on trial.
+const VOLUMES_SHOWN: usize = 50;
+
 /// The progress of a drain.
 pub(crate) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {
     let deadline = drain.deadline.map(|deadline| drain.since + deadline);
     let on_it = state.allocs_on(&node.name).filter(|alloc| !alloc.ended());
-    let volumes: Vec<_> = drained_volumes(state, node, drain.moves_volumes).collect();
+    let volumes: Vec<_> =
+        drained_volumes(state, node, drain.moves_volumes).take(VOLUMES_SHOWN).collect();
     let mut left: Vec<_> =
         on_it.map(|alloc| remaining_row(state, (node, drain), &volumes, alloc)).collect();
     left.sort_by_key(|left| left.moves);

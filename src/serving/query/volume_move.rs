@@ -12,7 +12,7 @@ use crate::state::State;
 use crate::state::volumes::job_in_words;
 use crate::view::time::Time;
 use crate::view::volume::CopyRecord;
-use crate::view::volume_move::{DrainVolume, MoveRow};
+use crate::view::volume_move::{DrainVolume, VolumeMoveRow};
 
 /// What the estimate of a pause assumes: the time to stop and to start a job, the files and the bytes
 /// that a pass compares in a second, the bytes that it sends, and which part of them has changed.
@@ -30,10 +30,10 @@ pub fn jobs(state: &State, members: &MoveMembers, reader: &ProjectName) -> Vec<S
     all
 }
 
-pub fn row(state: &State, one: &VolumeMove) -> MoveRow {
+pub fn row(state: &State, one: &VolumeMove) -> VolumeMoveRow {
     let MoveOrder { project, volume, from, to, bandwidth, .. } = &one.order;
     let others = one.members.volumes.iter().filter(|other| *other != volume);
-    MoveRow {
+    VolumeMoveRow {
         id: one.id,
         project: project.to_string(),
         volumes: [volume].into_iter().chain(others).map(|id| id.name.clone()).collect(),

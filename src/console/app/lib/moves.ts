@@ -3,7 +3,7 @@ import { type Schemas, send } from './api';
 import type { Action, Values } from './ask.svelte';
 import { bytes, count, flags, quoted, span } from './words';
 
-export type Move = Schemas['Page_MoveRow']['items'][number];
+export type Move = Schemas['Page_VolumeMoveRow']['items'][number];
 
 function planLines({ volumes, jobs, estimated_pause_ms, warnings }: Schemas['MovePlan']): string[] {
   return [

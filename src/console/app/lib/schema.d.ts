@@ -1134,7 +1134,7 @@ export interface components {
             overdue?: boolean;
             /** @description When it started. */
             since: components["schemas"]["Time"];
-            /** @description The volumes that follow the drain, and have not arrived yet. */
+            /** @description The volumes that follow the drain, and have not arrived yet; the first 50. */
             volumes?: components["schemas"]["DrainVolume"][];
         };
         /** @description A volume that follows a drain. */
@@ -2296,68 +2296,25 @@ export interface components {
             /** @description The new node. */
             to: string;
         };
-        /** @description A move that is in progress, or has ended. */
+        /** @description The move of a replica to another node. It stops only after its replacement is ready. */
         MoveRow: {
-            /**
-             * Format: int64
-             * @description The limit, in bytes a second.
-             */
-            bandwidth?: number | null;
-            /** @description Whether it can be cancelled. */
-            cancellable: boolean;
-            /**
-             * Format: int64
-             * @description Those that this pass has compared.
-             */
-            compared: number;
-            /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
-            ended: boolean;
-            /** @description Why it has failed or was interrupted, or which job did not become ready. */
-            error?: string | null;
-            /** @description The old node. */
+            /** @description Its current node. */
             from: string;
-            /**
-             * Format: int64
-             * @description Its ID.
-             */
-            id: number;
-            /** @description The jobs that move with them. */
-            jobs: string[];
-            /** @description Its progress, or what it waits for, in words. */
-            message: string;
+            /** @description The allocation. */
+            id: string;
             /**
              * Format: int32
-             * @description The number of the current pass, from 1; 0 before the first.
+             * @description The replica number.
              */
-            pass: number;
-            /**
-             * Format: int64
-             * @description Milliseconds from the last stop of its jobs until they were ready again.
-             */
-            pause_ms?: number | null;
-            /** @description Its project. */
+            index: number;
+            /** @description The job. */
+            job: string;
+            /** @description The owning project. */
             project: string;
-            /**
-             * Format: int64
-             * @description Bytes that all passes have sent.
-             */
-            sent: number;
-            /**
-             * Format: int64
-             * @description Bytes of the volumes; 0 before the first pass.
-             */
-            size: number;
-            /** @description When it began. */
-            started_at: components["schemas"]["Time"];
-            /**
-             * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
-             *     `cancelled`.
-             */
-            status: string;
-            /** @description The new node. */
+            /** @description Its new node. */
             to: string;
-            /** @description The named volumes; the first one was requested. */
-            volumes: string[];
+            /** @description The reason. */
+            why: string;
         };
         /** @description A change of a name that a project owns. */
         NameRequest: {
@@ -3109,74 +3066,6 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
-        Page_MoveRow: {
-            /** @description The rows, in the list's order. */
-            items: {
-                /**
-                 * Format: int64
-                 * @description The limit, in bytes a second.
-                 */
-                bandwidth?: number | null;
-                /** @description Whether it can be cancelled. */
-                cancellable: boolean;
-                /**
-                 * Format: int64
-                 * @description Those that this pass has compared.
-                 */
-                compared: number;
-                /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
-                ended: boolean;
-                /** @description Why it has failed or was interrupted, or which job did not become ready. */
-                error?: string | null;
-                /** @description The old node. */
-                from: string;
-                /**
-                 * Format: int64
-                 * @description Its ID.
-                 */
-                id: number;
-                /** @description The jobs that move with them. */
-                jobs: string[];
-                /** @description Its progress, or what it waits for, in words. */
-                message: string;
-                /**
-                 * Format: int32
-                 * @description The number of the current pass, from 1; 0 before the first.
-                 */
-                pass: number;
-                /**
-                 * Format: int64
-                 * @description Milliseconds from the last stop of its jobs until they were ready again.
-                 */
-                pause_ms?: number | null;
-                /** @description Its project. */
-                project: string;
-                /**
-                 * Format: int64
-                 * @description Bytes that all passes have sent.
-                 */
-                sent: number;
-                /**
-                 * Format: int64
-                 * @description Bytes of the volumes; 0 before the first pass.
-                 */
-                size: number;
-                /** @description When it began. */
-                started_at: components["schemas"]["Time"];
-                /**
-                 * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
-                 *     `cancelled`.
-                 */
-                status: string;
-                /** @description The new node. */
-                to: string;
-                /** @description The named volumes; the first one was requested. */
-                volumes: string[];
-            }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
-            next_cursor?: string | null;
-        };
-        /** @description One page of a list. */
         Page_NetworkRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -3883,6 +3772,74 @@ export interface components {
                  * @description The size of its value in bytes.
                  */
                 size: number;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_VolumeMoveRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description The limit, in bytes a second.
+                 */
+                bandwidth?: number | null;
+                /** @description Whether it can be cancelled. */
+                cancellable: boolean;
+                /**
+                 * Format: int64
+                 * @description Those that this pass has compared.
+                 */
+                compared: number;
+                /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
+                ended: boolean;
+                /** @description Why it has failed or was interrupted, or which job did not become ready. */
+                error?: string | null;
+                /** @description The old node. */
+                from: string;
+                /**
+                 * Format: int64
+                 * @description Its ID.
+                 */
+                id: number;
+                /** @description The jobs that move with them. */
+                jobs: string[];
+                /** @description Its progress, or what it waits for, in words. */
+                message: string;
+                /**
+                 * Format: int32
+                 * @description The number of the current pass, from 1; 0 before the first.
+                 */
+                pass: number;
+                /**
+                 * Format: int64
+                 * @description Milliseconds from the last stop of its jobs until they were ready again.
+                 */
+                pause_ms?: number | null;
+                /** @description Its project. */
+                project: string;
+                /**
+                 * Format: int64
+                 * @description Bytes that all passes have sent.
+                 */
+                sent: number;
+                /**
+                 * Format: int64
+                 * @description Bytes of the volumes; 0 before the first pass.
+                 */
+                size: number;
+                /** @description When it began. */
+                started_at: components["schemas"]["Time"];
+                /**
+                 * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
+                 *     `cancelled`.
+                 */
+                status: string;
+                /** @description The new node. */
+                to: string;
+                /** @description The named volumes; the first one was requested. */
+                volumes: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -6371,6 +6328,69 @@ export interface components {
          * @enum {string}
          */
         ViewName: "overview" | "jobs" | "job" | "nodes" | "node" | "map" | "imports" | "runs" | "run" | "projects" | "project";
+        /** @description A move that is in progress, or has ended. */
+        VolumeMoveRow: {
+            /**
+             * Format: int64
+             * @description The limit, in bytes a second.
+             */
+            bandwidth?: number | null;
+            /** @description Whether it can be cancelled. */
+            cancellable: boolean;
+            /**
+             * Format: int64
+             * @description Those that this pass has compared.
+             */
+            compared: number;
+            /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
+            ended: boolean;
+            /** @description Why it has failed or was interrupted, or which job did not become ready. */
+            error?: string | null;
+            /** @description The old node. */
+            from: string;
+            /**
+             * Format: int64
+             * @description Its ID.
+             */
+            id: number;
+            /** @description The jobs that move with them. */
+            jobs: string[];
+            /** @description Its progress, or what it waits for, in words. */
+            message: string;
+            /**
+             * Format: int32
+             * @description The number of the current pass, from 1; 0 before the first.
+             */
+            pass: number;
+            /**
+             * Format: int64
+             * @description Milliseconds from the last stop of its jobs until they were ready again.
+             */
+            pause_ms?: number | null;
+            /** @description Its project. */
+            project: string;
+            /**
+             * Format: int64
+             * @description Bytes that all passes have sent.
+             */
+            sent: number;
+            /**
+             * Format: int64
+             * @description Bytes of the volumes; 0 before the first pass.
+             */
+            size: number;
+            /** @description When it began. */
+            started_at: components["schemas"]["Time"];
+            /**
+             * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
+             *     `cancelled`.
+             */
+            status: string;
+            /** @description The new node. */
+            to: string;
+            /** @description The named volumes; the first one was requested. */
+            volumes: string[];
+        };
         /** @description The volumes of some nodes. */
         VolumePage: {
             /** @description The volumes. A page without any need not be the last. */

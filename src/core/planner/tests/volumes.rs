@@ -123,7 +123,9 @@ impl Site {
                     return AllocStatus::Pending;
                 }
                 **made += 1;
-                disks.entry(copy).or_insert(VolumeIdentity::assigned(&made.to_string()));
+                if state.spec_of(alloc).is_some_and(|spec| spec.has_local_data()) {
+                    disks.entry(copy).or_insert(VolumeIdentity::assigned(&made.to_string()));
+                }
                 let is_batch = state.job(&alloc.job).is_some_and(|job| {
                     !matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System)
                 });

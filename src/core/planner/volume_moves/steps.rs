@@ -5,6 +5,7 @@ use crate::limits::{MOVE_PASSES_MAX, MOVE_READY_TIMEOUT_MS, NODE_MOVES_MAX, RUNN
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MovePhase, VolumeMove};
 use crate::state::State;
 use crate::state::volumes::{MoveChange, MoveStep};
@@ -21,7 +22,7 @@ fn nodes(one: &VolumeMove) -> [&NodeName; 2] {
 }
 
 /// Ends pauses and moves that can't go on. `is_full`: also starts the moves of drains, one at a time
-/// for a node, and expires outdated copies.
+/// for a node.
 pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChange> {
     let active = || state.volumes().moves().filter(|one| one.is_active());
     let mut changes: Vec<_> = active().filter_map(|one| next_change(state, one, now)).collect();
@@ -40,12 +41,15 @@ pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChang
             changes.extend(next.map(MoveChange::Start));
         }
     }
-    for (node, volume, copy) in state.volumes().inactive_copies() {
-        if is_ready(state, node) && state.outdated_until(copy).is_some_and(|at| at <= now) {
-            changes.push(MoveChange::Expire { node: node.clone(), volume: volume.clone() });
-        }
-    }
     changes
+}
+
+/// The outdated copies whose time is over.
+pub fn expired_copies(state: &State, now: Timestamp) -> impl Iterator<Item = (NodeName, VolumeId)> {
+    let due = state.volumes().inactive_copies().filter(move |(node, _, copy)| {
+        is_ready(state, node) && state.outdated_until(copy).is_some_and(|at| at <= now)
+    });
+    due.map(|(node, volume, _)| (node.clone(), volume.clone()))
 }
 
 fn next_change(state: &State, one: &VolumeMove, now: Timestamp) -> Option<MoveChange> {

@@ -24,7 +24,7 @@ use crate::state::volumes::MoveChange;
 use crate::state::{Reply, State as ClusterState};
 use crate::view::query::WriteHeaders;
 use crate::view::volume_move::{
-    DrainVolume, MovePlan, MoveProject, MoveRequest, MoveRow, PlanDrain, PlannedVolume,
+    DrainVolume, MovePlan, MoveProject, MoveRequest, PlanDrain, PlannedVolume, VolumeMoveRow,
 };
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -152,13 +152,13 @@ pub(crate) async fn move_volume(
 /// The moves that are in progress, and the last ones of each project, newest first.
 #[utoipa::path(
     get, path = "/v1/volume-moves", tag = "volumes", params(MoveProject),
-    responses((status = 200, body = Page<MoveRow>)),
+    responses((status = 200, body = Page<VolumeMoveRow>)),
 )]
 pub(crate) async fn list_moves(
     State(context): State<Context>,
     ListScope(listed): ListScope,
     Params(_query): Params<MoveProject>,
-) -> Result<Indexed<Page<MoveRow>>, ProblemResponse> {
+) -> Result<Indexed<Page<VolumeMoveRow>>, ProblemResponse> {
     let view = context.newest().await?;
     let moves =
         view.state.volumes().moves().rev().filter(|one| listed.includes(&one.order.project));
@@ -179,7 +179,7 @@ fn own_move<'s>(
 #[utoipa::path(
     post, path = "/v1/volume-moves/{id}/cancel", tag = "volumes",
     params(("id" = u64, Path, description = "The move's ID"), MoveProject, WriteHeaders),
-    responses((status = 200, body = MoveRow)),
+    responses((status = 200, body = VolumeMoveRow)),
 )]
 pub(crate) async fn cancel_move(
     State(context): State<Context>,
@@ -187,7 +187,7 @@ pub(crate) async fn cancel_move(
     PathParam(id): PathParam<u64>,
     Params(query): Params<MoveProject>,
     IdempotencyKey(key): IdempotencyKey,
-) -> Result<Json<MoveRow>, ProblemResponse> {
+) -> Result<Json<VolumeMoveRow>, ProblemResponse> {
     let project = crate::control::project(query.project.as_deref())?;
     own_move(&context.newest().await?.state, id, &project)?;
     context.propose(&caller, key, MoveChange::Cancel { id }.into()).await?;

@@ -40,7 +40,7 @@ pub(crate) async fn handle(
             let allocs = state.allocs_on(&name).filter(|alloc| !alloc.ended());
             let all = node.drain.as_ref().is_some_and(|drain| drain.moves_volumes);
             let volumes = drained_volumes(&state, node, all).filter(|one| one.order.is_ok());
-            let remaining = (allocs.count() + volumes.count()) as u64;
+            let remaining = (allocs.count() + volumes.take(1).count()) as u64;
             return Ok(LeaveReply { registered: true, ineligible: !node.eligible, remaining });
         };
         consensus.propose(command.into()).await.map_err(from_propose)?;

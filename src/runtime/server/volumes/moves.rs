@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::attempt;
+use super::inspection::volumes_on;
 use super::transfer::{MoveError, TransferSession, request};
 use crate::ServerHandle;
 use crate::consensus::Consensus;
@@ -17,16 +18,17 @@ use crate::consensus::controller::{Controller, ControllerResult, RunContext, Sco
 use crate::env::retry::Backoff;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
+use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::InactiveStatus;
-use crate::planner::volume_moves::{copying_moves, plan_moves};
+use crate::planner::volume_moves::{copying_moves, expired_copies, plan_moves};
 use crate::rpc::v1::TransferAction;
 use crate::state::volumes::{MoveChange, MoveStep};
 use crate::state::{Command, State};
 
 /// Events within this time cause one round.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
-/// Time between two rounds that include drains and outdated copies.
+/// Time between two rounds that include drains.
 const FULL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
@@ -39,11 +41,12 @@ pub(crate) struct VolumeMoves {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum MoveTask {
     Copy(u64),
+    Expire(NodeName, VolumeId),
     /// With the copy's identity.
     Discard(NodeName, VolumeId, String),
 }
 
-fn wanted_tasks(state: &State) -> BTreeSet<MoveTask> {
+fn wanted_tasks(state: &State, now: Timestamp) -> BTreeSet<MoveTask> {
     let discarded = state.volumes().inactive_copies().filter(|(node, _, copy)| {
         copy.status == InactiveStatus::Discarded
             && state.node(node).is_some_and(|node| node.state == NodeState::Ready)
@@ -52,6 +55,7 @@ fn wanted_tasks(state: &State) -> BTreeSet<MoveTask> {
         .map(|(node, id, copy)| {
             MoveTask::Discard(node.clone(), id.clone(), copy.identity.0.clone())
         })
+        .chain(expired_copies(state, now).map(|(node, id)| MoveTask::Expire(node, id)))
         .chain(copying_moves(state).into_iter().map(|one| MoveTask::Copy(one.id)))
         .collect()
 }
@@ -74,7 +78,7 @@ impl Controller for VolumeMoves {
             let mut full_at = Instant::now();
             loop {
                 let state = self.state();
-                let wanted = wanted_tasks(&state);
+                let wanted = wanted_tasks(&state, self.consensus.state_time());
                 tasks.retain(|task, handle| wanted.contains(task) && !handle.is_finished());
                 for task in wanted {
                     tasks.entry(task.clone()).or_insert_with(|| {
@@ -124,6 +128,7 @@ impl VolumeMoves {
             let began = Instant::now();
             let done = match task.clone() {
                 MoveTask::Copy(id) => self.copy(id).await,
+                MoveTask::Expire(node, id) => self.expire(node, id).await,
                 MoveTask::Discard(node, id, text) => {
                     self.discard(node, id, VolumeIdentity(text)).await
                 }
@@ -144,6 +149,24 @@ impl VolumeMoves {
             MoveError::Failed(why) => MoveStep::Fail(why.clone()),
         };
         self.propose(step.of(&one)).await.and(Err(error))
+    }
+
+    /// The records may be minutes old, so the node with the current copy is asked first.
+    async fn expire(&self, node: NodeName, volume: VolumeId) -> Result<(), MoveError> {
+        let state = self.state();
+        let status = state.volumes().inactive_copy(&node, &volume).map(|copy| &copy.status);
+        let Some(InactiveStatus::Outdated { node: new, volume: named, current, .. }) = status
+        else {
+            return Ok(());
+        };
+        let listed = volumes_on(&self.agents, &state, new).await?;
+        if !listed.iter().any(|found| found.name == named.name && found.identity == current.0) {
+            return Err(MoveError::Interrupted(format!(
+                "volume {} is missing on {new}",
+                named.name
+            )));
+        }
+        self.propose(MoveChange::Expire { node, volume }).await
     }
 
     async fn discard(

@@ -4,7 +4,8 @@ use super::*;
 use crate::model::volume_move::{InactiveStatus, MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};
 use crate::volume_moves::{
-    check_fit, check_still_free, copying_moves, drained_volumes, is_caught_up, plan_moves,
+    check_fit, check_still_free, copying_moves, drained_volumes, expired_copies, is_caught_up,
+    plan_moves,
 };
 
 const DAY: Millis = Millis::from_secs(24 * 3600);
@@ -35,7 +36,10 @@ impl Site {
     /// Lets the leader and the agents do what follows from the state.
     fn lead(&mut self) {
         for _ in 0..2 {
-            for change in plan_moves(&self.cluster.state, self.cluster.now, true) {
+            let (state, now) = (self.cluster.state.clone(), self.cluster.now);
+            let expired = expired_copies(&state, now)
+                .map(|(node, volume)| MoveChange::Expire { node, volume });
+            for change in expired.chain(plan_moves(&state, now, true)) {
                 self.cluster.apply(change.into());
             }
             self.settle();
@@ -112,7 +116,7 @@ fn a_switch_needs_the_stop_of_its_own_attempt() {
 #[test]
 fn what_may_have_written_during_the_pause_prevents_the_switch() {
     let disturbances: [fn(&mut Site); 3] = [
-        |site| drop(site.run(with_data("each", "", "type: system"))),
+        |site| drop(site.run(with_data("each", "", "per: node"))),
         |site| {
             site.lose("n0");
             site.register("n0", 1);
@@ -155,6 +159,7 @@ fn an_outdated_copy_is_never_mounted_and_only_expires_beside_the_current_one() {
 
     (site.cluster.state, site.disks) = (with_data, disks);
     site.register("n2", 1);
+    site.cluster.now = site.cluster.now + DAY;
     site.lead();
     assert_eq!([site.inactive("n0"), site.inactive("n1")], [Some("discarded"); 2]);
     // Its agent may be removing it.

@@ -138,8 +138,9 @@ impl ApplyContext<'_> {
     fn count_members(&self, one: &VolumeMove) {
         let (state, node) = (&*self.state, &one.order.from);
         let rows = state.volumes.on(node).count() + state.allocs_on(node).count();
-        let members = one.members.volumes.len() + one.members.replicas.len();
-        self.work.add_each(members * (rows + members + state.volumes.moves.len()), cost::LOOKUP);
+        let links =
+            one.members.volumes.len() * (one.members.replicas.len() + state.volumes.moves.len());
+        self.work.add_each(rows + links, 4 * cost::LOOKUP);
     }
 
     fn start_move(&mut self, order: &MoveOrder) -> Result<Reply, Rejected> {

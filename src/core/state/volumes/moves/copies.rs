@@ -15,6 +15,9 @@ use crate::model::volume_move::{
 use crate::state::volumes::{CopyId, FoundVolume, VolumeCopy, VolumeTable};
 use crate::state::{ApplyContext, State, cost};
 
+/// After this time, a node that has returned has listed its volumes.
+const LISTING_TIME: Millis = Millis::from_secs(600);
+
 impl VolumeTable {
     /// The copy that replicas share on a node: never an inactive one, and the same after that is gone.
     pub(in crate::volumes) fn shared_number(&self, id: &VolumeId, node: &NodeName) -> u32 {
@@ -92,7 +95,7 @@ impl State {
         };
         let jobs = volume.iter().flat_map(|one| one.users.keys()).filter_map(|job| self.job(job));
         let mut mounts = jobs.flat_map(|job| self.mounts_of(job.spec(), &id)).flatten();
-        let is_numbered = number > 0 || mounts.any(|how| how.per_replica);
+        let is_numbered = number > 0 || (!is_free(&0) && mounts.any(|how| how.per_replica));
         let mut numbers = 0..if is_numbered { u32::MAX } else { 1 };
         numbers.find(is_free).map(|number| id.copy(number)).ok_or_else(|| {
             format!(
@@ -108,12 +111,12 @@ impl State {
         let InactiveStatus::Outdated { since, node, volume: named, current } = &copy.status else {
             return None;
         };
-        self.node(node).filter(|node| node.state == NodeState::Ready)?;
+        let ready = self.node(node).filter(|node| node.state == NodeState::Ready)?;
         let volume = self.volumes.get(&VolumeId::of_copy(&named.name, named.is_process).0);
         let mut copies = volume.into_iter().flat_map(|volume| volume.on(node));
         copies
             .any(|(_, one)| !one.is_gone() && one.identity == *current)
-            .then(|| *since + Millis(OUTDATED_COPY_KEPT_MS))
+            .then(|| (*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME))
     }
 }
 

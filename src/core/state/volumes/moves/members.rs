@@ -1,6 +1,6 @@
 //! Which volumes and replicas move together, and what keeps them from moving.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX, PROJECT_MOVES_MAX};
 use crate::model::allocation::Allocation;
@@ -13,7 +13,24 @@ use crate::state::State;
 use crate::state::volumes::binding::Replica;
 use crate::state::volumes::{CopyId, job_in_words};
 
-type ReplicaKey = (JobId, u32);
+type ReplicaKey<'s> = (&'s JobId, u32);
+
+/// What keeps the volumes and replicas of one node together.
+#[derive(Default)]
+struct NodeLinks<'s> {
+    replicas: BTreeMap<VolumeId, Vec<ReplicaKey<'s>>>,
+    volumes: BTreeMap<ReplicaKey<'s>, Vec<VolumeId>>,
+    running: BTreeMap<&'s JobId, Vec<ReplicaKey<'s>>>,
+    /// The replicas that name a job in `placement.with`.
+    followers: BTreeMap<&'s JobId, Vec<ReplicaKey<'s>>>,
+}
+
+impl<'s> NodeLinks<'s> {
+    fn add(&mut self, volume: VolumeId, replica: ReplicaKey<'s>) {
+        self.replicas.entry(volume.clone()).or_default().push(replica);
+        self.volumes.entry(replica).or_default().push(volume);
+    }
+}
 
 impl State {
     /// Checks all but whether the replicas fit on the new node. `own` is the move's ID, if it has begun.
@@ -81,21 +98,36 @@ impl State {
         node: &NodeName,
         reader: &ProjectName,
     ) -> Result<MoveMembers, String> {
-        let mut members = MoveMembers::default();
-        let (mut volumes, mut replicas) = (BTreeSet::from([volume.clone()]), BTreeSet::new());
+        let links = self.links_on(node);
+        let (mut members, mut jobs, mut groups) =
+            (MoveMembers::default(), BTreeSet::new(), BTreeSet::new());
+        let (mut volumes, mut replicas) = (vec![volume], Vec::new());
         while !volumes.is_empty() || !replicas.is_empty() {
-            if let Some(next) =
-                volumes.pop_first().filter(|one| members.volumes.insert(one.clone()))
-            {
-                replicas.extend(self.replicas_of_copy(&next, node)?);
+            if let Some(next) = volumes.pop().filter(|one| members.volumes.insert((*one).clone())) {
+                self.check_source(next, node)?;
+                replicas.extend(links.replicas.get(next).into_iter().flatten());
             }
-            let next = replicas.pop_first();
-            if let Some(next) = next.filter(|one| members.replicas.insert(one.clone())) {
-                self.check_movable(&next.0, node, reader)?;
-                volumes.extend(self.copies_of_replica(&next, node));
-                let own = (next.0.clone(), 0)..=(next.0.clone(), u32::MAX);
-                if members.replicas.range(own).nth(1).is_none() {
-                    replicas.extend(self.companions(&next.0, node));
+            let next: Option<ReplicaKey<'_>> = replicas.pop();
+            if let Some((id, slot)) =
+                next.filter(|(id, slot)| members.replicas.insert(((*id).clone(), *slot)))
+            {
+                volumes.extend(links.volumes.get(&(id, slot)).into_iter().flatten());
+                if let Some(job) = self.job(id).filter(|_| jobs.insert(id)) {
+                    self.check_movable(id, node, reader)?;
+                    let placement = &job.spec().placement;
+                    replicas.extend(
+                        placement.with.iter().filter_map(|it| links.running.get(it)).flatten(),
+                    );
+                    replicas.extend(links.followers.get(id).into_iter().flatten());
+                    let group = placement.together.clone().map(|name| (id.project.clone(), name));
+                    let group = group.filter(|group| groups.insert(group.clone()));
+                    let others =
+                        group.and_then(|group| self.groups.get(&group)).into_iter().flatten();
+                    replicas.extend(
+                        others
+                            .take(MOVE_REPLICAS_MAX + 1)
+                            .flat_map(|it| self.group_replicas(it, node)),
+                    );
                 }
             }
             if members.volumes.len() > MOVE_VOLUMES_MAX
@@ -131,28 +163,26 @@ impl State {
 
     /// The options of each mount that a job or its steps have of a volume.
     pub fn mounts_of<'s>(&self, spec: &'s JobSpec, id: &VolumeId) -> Vec<Option<&'s MountOptions>> {
+        self.named_mounts(spec).filter(|(own, _)| own == id).map(|(_, how)| how).collect()
+    }
+
+    pub(super) fn named_mounts<'s>(
+        &self,
+        spec: &'s JobSpec,
+    ) -> impl Iterator<Item = (VolumeId, Option<&'s MountOptions>)> + use<'s> {
         let isolated = self.isolated_as(&spec.id()).map(|_| &spec.project);
         let all = spec.all_tasks().flat_map(|task| task.volumes.iter().map(move |one| (task, one)));
-        all.filter(|(task, mount)| task.volume_of(mount, isolated).as_ref() == Some(id))
-            .map(|(task, mount)| task.options.mounts.get(&mount.target))
-            .collect()
+        all.filter_map(move |(task, mount)| {
+            Some((task.volume_of(mount, isolated)?, task.options.mounts.get(&mount.target)))
+        })
     }
 
-    /// A purged job may return, with the volumes that it had.
-    fn may_mount(&self, job: &JobId, id: &VolumeId) -> bool {
-        self.job(job).is_none_or(|job| !self.mounts_of(job.spec(), id).is_empty())
-    }
-
-    fn replica_of(&self, alloc: &Allocation) -> ReplicaKey {
+    fn slot_of(&self, alloc: &Allocation) -> u32 {
         let slot = self.spec_of(alloc).map(|spec| Replica::new(&alloc.job, spec, alloc.index).slot);
-        (alloc.job.clone(), slot.unwrap_or(alloc.index))
+        slot.unwrap_or(alloc.index)
     }
 
-    fn replicas_of_copy(
-        &self,
-        named: &VolumeId,
-        node: &NodeName,
-    ) -> Result<Vec<ReplicaKey>, String> {
+    fn check_source(&self, named: &VolumeId, node: &NodeName) -> Result<(), String> {
         let (id, copy) = CopyId::parse(named, node);
         let name = &named.name;
         let Some(volume) = self.volumes.get(&id).filter(|one| one.copies.contains_key(&copy))
@@ -163,58 +193,67 @@ impl State {
         };
         let why = match self.copy_status(volume, &copy) {
             _ if volume.copies[&copy].is_disposable => "is disposable, and keeps no job there",
-            "present" | "unreachable" => "",
+            "present" | "unreachable" => return Ok(()),
             "new" => "has not been used yet",
             _ => "has lost its data",
         };
-        if !why.is_empty() {
-            return Err(format!("volume {name} on {node} {why}; see: orch volume status {name}"));
-        }
-        let users = volume.users.iter().filter(|(job, _)| self.may_mount(job, &id));
-        let known = users.flat_map(|(job, user)| {
-            let own = user.replicas.iter().filter(|(_, own)| **own == copy);
-            own.map(move |(slot, _)| (job.clone(), *slot))
-        });
-        Ok(known.chain(self.holders(&id, &copy).map(|alloc| self.replica_of(alloc))).collect())
+        Err(format!("volume {name} on {node} {why}; see: orch volume status {name}"))
     }
 
-    fn copies_of_replica(&self, (job, slot): &ReplicaKey, node: &NodeName) -> Vec<VolumeId> {
-        let spec = self.job(job).map(|job| job.spec());
-        // It need not have started yet.
-        let bound = spec.and_then(|spec| self.bound_copies(Replica::new(job, spec, *slot)).ok());
-        let used = self.volumes.on(node).filter_map(|(id, volume)| {
-            let copy = volume.users.get(job)?.replicas.get(slot)?;
-            let known = volume.copies.get(copy)?;
-            let is_needed = !known.is_disposable && (spec.is_some() || !known.is_gone());
-            (is_needed && self.may_mount(job, id)).then(|| (id.clone(), copy))
-        });
-        let all = used.chain(bound.into_iter().flatten()).filter(|(_, copy)| copy.node == *node);
-        all.map(|(id, copy)| id.copy(copy.number)).collect()
+    fn links_on(&self, node: &NodeName) -> NodeLinks<'_> {
+        let mut links = NodeLinks::default();
+        let mut mounted = BTreeMap::new();
+        for (id, volume) in self.volumes.on(node) {
+            for (job, user) in &volume.users {
+                let mounted: &Option<BTreeSet<_>> = mounted.entry(job).or_insert_with(|| {
+                    Some(self.named_mounts(self.job(job)?.spec()).map(|(id, _)| id).collect())
+                });
+                for (slot, copy) in user.replicas.iter().filter(|(_, copy)| copy.node == *node) {
+                    let known = volume.copies.get(copy).filter(|known| !known.is_disposable);
+                    // A purged job may return, with the volumes that it had.
+                    if known.is_some_and(|it| {
+                        mounted.as_ref().map_or(!it.is_gone(), |all| all.contains(id))
+                    }) {
+                        links.add(id.copy(copy.number), (job, *slot));
+                    }
+                }
+            }
+        }
+        for alloc in self.allocs_on(node).filter(|alloc| !alloc.ended()) {
+            let replica = (&alloc.job, self.slot_of(alloc));
+            for grant in alloc.grant.volumes.iter() {
+                let copy = CopyId { node: node.clone(), number: grant.number };
+                let known = self.volumes.get(&grant.id).and_then(|volume| volume.copies.get(&copy));
+                if known.is_some_and(|known| !known.is_disposable) {
+                    links.add(grant.id.copy(grant.number), replica);
+                }
+            }
+            let spec = self.job(&alloc.job).map(|job| job.spec());
+            if let Some(spec) =
+                spec.filter(|spec| alloc.is_active() && spec.kind != JobKind::System)
+            {
+                links.running.entry(&alloc.job).or_default().push(replica);
+                for other in &spec.placement.with {
+                    links.followers.entry(other).or_default().push(replica);
+                }
+            }
+        }
+        links
     }
 
-    /// The replicas that have to be on the same node as those of a job.
-    fn companions(&self, id: &JobId, node: &NodeName) -> Vec<ReplicaKey> {
-        let Some(own) = self.job(id).map(|job| &job.spec().placement) else { return Vec::new() };
-        let beside = self.allocs_on(node).filter(|alloc| {
-            let spec = self.job(&alloc.job).map(|job| job.spec()).filter(|_| alloc.is_active());
-            spec.is_some_and(|spec| {
-                spec.kind != JobKind::System
-                    && (own.with.contains(&alloc.job) || spec.placement.with.contains(id))
-            })
-        });
-        let mut all: Vec<_> = beside.map(|alloc| self.replica_of(alloc)).collect();
-        let group =
-            own.together.clone().and_then(|name| self.groups.get(&(id.project.clone(), name)));
-        for other in group.into_iter().flatten() {
-            let Some(job) = self.job(other) else { continue };
-            let count = job.replicas().clamp(1, MOVE_REPLICAS_MAX as u32 + 1);
-            let slots = (0..count).chain(job.volume_nodes.keys().copied());
-            let here = slots.map(|index| Replica::new(other, job.spec(), index).slot).filter(|slot| {
-                !matches!(self.data_node(other, job.spec(), *slot), Ok(Some(home)) if home != node)
-            });
-            all.extend(here.map(|slot| (other.clone(), slot)));
-        }
-        all
+    /// The replicas of a job in a group, except those with data on another node.
+    fn group_replicas<'s>(&self, id: &'s JobId, node: &NodeName) -> Vec<ReplicaKey<'s>> {
+        let Some(job) = self.job(id) else { return Vec::new() };
+        let volumes =
+            self.named_mounts(job.spec()).filter_map(|(volume, _)| self.volumes.get(&volume));
+        let users =
+            volumes.filter_map(|volume| volume.users.get(id)).filter(|user| !user.is_disposable);
+        let copies = users.flat_map(|user| &user.replicas).filter(|(_, copy)| copy.node != *node);
+        let elsewhere: BTreeSet<_> = copies.map(|(slot, _)| *slot).collect();
+        let count = job.replicas().clamp(1, MOVE_REPLICAS_MAX as u32 + 1);
+        let indices = (0..count).chain(job.volume_nodes.keys().copied());
+        let slots = indices.map(|index| Replica::new(id, job.spec(), index).slot);
+        slots.filter(|slot| !elsewhere.contains(slot)).map(|slot| (id, slot)).collect()
     }
 
     /// The allocations on the old node that have not ended, and have to before the last pass.
@@ -223,7 +262,7 @@ impl State {
             let mut copies = alloc.grant.volumes.iter().map(|grant| grant.id.copy(grant.number));
             !alloc.ended()
                 && (copies.any(|copy| one.members.volumes.contains(&copy))
-                    || one.members.replicas.contains(&self.replica_of(alloc)))
+                    || one.members.replicas.contains(&(alloc.job.clone(), self.slot_of(alloc))))
         })
     }
 

@@ -25,10 +25,10 @@ impl State {
     ) -> Result<Option<&'s NodeName>, VolumeWait> {
         for one in self.stopping_moves().filter(|_| replica.spec.kind != JobKind::System) {
             let is_member = one.members.replicas.contains(&(replica.job.clone(), replica.slot));
+            let mounted = Vec::from_iter(self.named_mounts(replica.spec).map(|(id, _)| id));
             let shared = one.members.volumes.iter().find(|copy| {
                 let (id, _) = VolumeId::of_copy(&copy.name, copy.is_process);
-                bound.is_none_or(|node| *node == one.order.from)
-                    && !self.mounts_of(replica.spec, &id).is_empty()
+                bound.is_none_or(|node| *node == one.order.from) && mounted.contains(&id)
             });
             let is_in_group = replica.spec.placement.together.iter().any(|name| {
                 let mut group = self.group(&replica.job.project, name);

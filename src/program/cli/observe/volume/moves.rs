@@ -15,8 +15,9 @@ use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
 use crate::output::format::{age, bytes, count, printable};
 use crate::output::{Cell, note, warn};
+use crate::view::Page;
 use crate::view::volume::matches_name;
-use crate::view::volume_move::{MovePlan, MoveProject, MoveRequest, MoveRow};
+use crate::view::volume_move::{MovePlan, MoveProject, MoveRequest, VolumeMoveRow};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Time for which no server may answer while a move is followed.
@@ -52,8 +53,9 @@ pub(super) struct MoveArgs {
     scope: VolumeScope,
 }
 
-async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<MoveRow>, Failure> {
-    context.client.list(ApiCall::get(["volume-moves"]).query(&MoveProject { project })).await
+async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<VolumeMoveRow>, Failure> {
+    let call = ApiCall::get(["volume-moves"]).query(&MoveProject { project });
+    Ok(context.client.json::<Page<_>>(call).await?.items)
 }
 
 pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(), Failure> {
@@ -126,7 +128,11 @@ pub(crate) fn describe_plan(plan: &MovePlan) -> String {
 }
 
 /// Shows the progress of a move until its end, also across a change of the leader.
-async fn follow(id: u64, project: Option<String>, context: &Context) -> Result<MoveRow, Failure> {
+async fn follow(
+    id: u64,
+    project: Option<String>,
+    context: &Context,
+) -> Result<VolumeMoveRow, Failure> {
     let (mut shown, mut answered_at) = (String::new(), std::time::Instant::now());
     loop {
         match fetch(project.clone(), context).await {
@@ -173,6 +179,6 @@ async fn cancel(MoveArgs { name, scope, .. }: &MoveArgs, context: &Context) -> R
     };
     let call = ApiCall::new(Method::POST, ["volume-moves", &row.id.to_string(), "cancel"]);
     let query = MoveProject { project: Some(row.project.clone()) };
-    let row: MoveRow = context.client.json(call.query(&query)).await?;
+    let row: VolumeMoveRow = context.client.json(call.query(&query)).await?;
     context.output.value(&row, || printable(&row.message))
 }
