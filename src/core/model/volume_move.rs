@@ -129,6 +129,12 @@ impl VolumeMove {
         self.phase.is_open() || self.stopped_at.is_some()
     }
 
+    /// The copy whose record shows whether another is there: that one, unless it is anonymous.
+    pub fn recorded<'m>(&'m self, copy: &'m MovedVolume) -> &'m MovedVolume {
+        let root = self.copies.iter().find(|other| other.source == self.order.volume);
+        root.filter(|_| copy.replica.is_some()).unwrap_or(copy)
+    }
+
     /// Whether it is open, and reads this volume of a node.
     pub fn reads(&self, node: &NodeName, volume: &VolumeId) -> bool {
         self.phase.is_open()
@@ -147,14 +153,31 @@ pub struct InactiveCopy {
     pub replica: Option<((JobId, u32), AllocId)>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
-#[strum(serialize_all = "snake_case")]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InactiveStatus {
     /// The move with this ID writes it.
     Incomplete(u64),
     /// A move has left it behind. The rest identifies the copy that has the data now; for an anonymous
     /// volume, which has no record, the named one that it has moved with.
-    Outdated { since: Timestamp, node: NodeName, volume: VolumeId, current: VolumeIdentity },
+    Outdated {
+        since: Timestamp,
+        node: NodeName,
+        volume: VolumeId,
+        current: VolumeIdentity,
+        /// The move wrote it, and has ended without a switch.
+        is_partial: bool,
+    },
     /// Its agent may be removing it, so that no move can use it again.
     Discarded,
+}
+
+impl InactiveStatus {
+    /// The status in the API.
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Incomplete(_) | Self::Outdated { is_partial: true, .. } => "incomplete",
+            Self::Outdated { .. } => "outdated",
+            Self::Discarded => "discarded",
+        }
+    }
 }

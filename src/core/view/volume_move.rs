@@ -49,7 +49,7 @@ pub struct MovePlan {
     /// In a dry run: a rough estimate of the milliseconds for which they don't run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_pause_ms: Option<u64>,
-    /// What stays behind.
+    /// What stays behind, or delays it.
     pub warnings: Vec<String>,
 }
 

@@ -97,9 +97,9 @@ impl VolumeTransfer<'_> {
     async fn check(&self, must_be_unused: bool) -> Result<(), SessionFailure> {
         match self.presence().await? {
             VolumePresence::Absent => Err(refused("the volume is missing")),
-            VolumePresence::Other => Err(refused("the node has another volume of that name")),
+            VolumePresence::Other => Err(refused("it was replaced by another of the same name")),
             VolumePresence::Mounted if must_be_unused => Err(refused(
-                "a container that is no replica still uses it; stop that, see: docker ps",
+                "a container that is no replica still uses it; stop that, see: docker ps -f volume=NAME",
             )),
             VolumePresence::Mounted | VolumePresence::Unused => Ok(()),
         }

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -108,12 +108,28 @@ pub trait VolumeStore: Send + Sync {
                 if pass.is_sender {
                     sender.pass(&root, pass.is_last, &mut pass)
                 } else {
+                    check_removable(&root)?;
                     receiver.pass(&root, &scratch, &mut pass)
                 }
             })
             .await
         })
     }
+}
+
+/// Refuses a directory whose removal would delete files elsewhere. Blocks.
+pub(super) fn check_removable(path: &Path) -> io::Result<()> {
+    let real = path.canonicalize()?;
+    let mounts = std::fs::read("/proc/self/mounts")?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let mut points =
+        mounts.lines().filter_map(|line| Some(line.split(' ').nth(1)?.replace("\\040", " ")));
+    let why = match points.find(|point| Path::new(point).starts_with(&real)) {
+        _ if path.is_symlink() => format!("{} is a link; remove it yourself", path.display()),
+        Some(point) => format!("a file system is mounted at {point}; unmount it first"),
+        None => return Ok(()),
+    };
+    Err(io::Error::other(why))
 }
 
 pub(super) fn no_access(why: &str) -> RuntimeError {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,12 +20,14 @@ const INDEX_WINDOW: usize = 3;
 #[derive(Debug)]
 pub struct TreeSender {
     settled: Vec<u128>,
+    /// Stays open, so that no other directory gets its inode.
+    root: Option<File>,
     pub(crate) settle_time: Duration,
 }
 
 impl Default for TreeSender {
     fn default() -> Self {
-        Self { settled: Vec::new(), settle_time: SETTLE_TIME }
+        Self { settled: Vec::new(), root: None, settle_time: SETTLE_TIME }
     }
 }
 
@@ -35,11 +38,11 @@ impl TreeSender {
     /// Anything can't be read, or has changed during the last pass.
     pub fn pass(
         &mut self,
-        root: &Path,
+        path: &Path,
         is_last: bool,
         channel: &mut dyn CopyChannel,
     ) -> io::Result<u128> {
-        let (root, began) = (File::open(root)?, now());
+        let (root, began) = (self.open(path)?, now());
         let is_tracked =
             !is_last && tracks_mapped_writes(&root)? && rustix::fs::syncfs(&root).is_ok();
         let settled_before = is_tracked.then(|| began.saturating_sub(self.settle_time));
@@ -63,7 +66,20 @@ impl TreeSender {
                 channel.advance(0)
             })?;
         }
-        Ok(digest)
+        self.open(path).map(|_| digest)
+    }
+
+    fn open(&mut self, path: &Path) -> io::Result<File> {
+        let root = File::open(path)?;
+        let (first, now) =
+            (self.root.get_or_insert(root.try_clone()?).metadata()?, root.metadata()?);
+        if (first.dev(), first.ino()) != (now.dev(), now.ino()) {
+            return Err(io::Error::other(format!(
+                "{} was replaced or unmounted during the copy",
+                path.display()
+            )));
+        }
+        Ok(root)
     }
 }
 

@@ -234,6 +234,12 @@ fn a_pass_is_not_verified_if_either_side_differs_from_what_was_sent() {
     let source = pair.top.path().join("a");
     let error = pair.pass(true, &mut |_| drop(shell(&source, "echo late >> f"))).unwrap_err();
     assert!(error.to_string().contains("./f: changed during the last pass"), "{error}");
+
+    let mut pair = with_file();
+    pair.copy();
+    pair.run("cd ..; mv a away; mkdir a");
+    assert!(pair.pass(true, &mut |_| ()).unwrap_err().to_string().contains("was replaced"));
+    pair.run("cmp ../away/f ../b/f");
 }
 
 #[test]

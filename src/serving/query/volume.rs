@@ -48,7 +48,9 @@ pub fn record(
             .map(|last| format!("{}.{}", last.job, last.index)),
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
         warning: match status {
-            "missing" | "replaced" | "node_removed" => Some(remedies()),
+            "missing" | "replaced" | "node_removed" => {
+                Some(remedies() + &volume_move::fallback(state, &copy.node, &id.copy(copy.number)))
+            }
             _ => scattered(id, volume).or_else(|| unchecked(state, id, copy)),
         },
     })

@@ -1,6 +1,6 @@
 //! Moves of volumes as the API shows them.
 
-use crate::model::job::VolumeSource;
+use crate::model::job::{JobKind, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::resources::ByteSize;
@@ -21,6 +21,7 @@ const FILES_PER_SECOND: u64 = 100_000;
 const COMPARED_PER_SECOND: u64 = 500 << 20;
 const SENT_PER_SECOND: u64 = 100 << 20;
 const CHANGED_PART: u64 = 20;
+const FAILURE_SHOWN: Millis = Millis::from_secs(3600);
 
 /// The jobs of a move that exist.
 pub fn jobs(state: &State, members: &MoveMembers, reader: &ProjectName) -> Vec<String> {
@@ -84,9 +85,7 @@ fn message(state: &State, one: &VolumeMove) -> String {
     match (&one.error, one.pause) {
         (Some(why), _) if one.phase.is_open() => text += &format!("; interrupted: {why}"),
         (Some(why), _) => text += &format!(": {why}"),
-        (None, Some(pause))
-            if !one.is_active() && state.moved_services(&one.members).next().is_some() =>
-        {
+        (None, Some(pause)) if !one.is_active() => {
             text += &format!(", its jobs paused for {:.1}s", pause.as_duration().as_secs_f64());
         }
         _ => {}
@@ -108,14 +107,21 @@ fn message(state: &State, one: &VolumeMove) -> String {
     text
 }
 
-/// The active moves of a job, for its status.
+/// The active moves of a job, and those that have just failed, for its status.
 pub(crate) fn of_job<'s>(state: &'s State, job: &'s JobId) -> impl Iterator<Item = String> {
-    let own = state.volumes().moves().filter(|one| one.is_active());
-    own.filter(move |one| one.members.jobs().contains(job)).map(|one| {
+    let all = || state.volumes().moves();
+    let own = all().filter(move |one| {
+        one.is_active()
+            || (one.phase == MovePhase::Failed
+                && state.stamp().at.since(one.changed_at) < FAILURE_SHOWN
+                && all().all(|other| other.id <= one.id || other.order.volume != one.order.volume))
+    });
+    own.filter(move |one| one.members.jobs().contains(job)).filter_map(|one| {
         if one.order.project == job.project {
-            message(state, one)
+            Some(message(state, one))
         } else {
-            format!("a volume that it shares is moving to {}", one.order.to)
+            one.is_active()
+                .then(|| format!("a volume that it shares is moving to {}", one.order.to))
         }
     })
 }
@@ -137,14 +143,28 @@ pub fn drain_volume(state: &State, one: &DrainedVolume<'_>) -> DrainVolume {
     }
 }
 
+/// Points to what a move has left of a copy that is lost.
+pub(crate) fn fallback(state: &State, lost: &NodeName, id: &VolumeId) -> String {
+    let found = state.volumes().inactive_copies().find(|(at, _, copy)| {
+        state.node(at).is_some() && copy.replica.is_none()
+            && matches!(&copy.status, InactiveStatus::Outdated { node, volume, .. } if (node, volume) == (lost, id))
+    });
+    found.map_or_else(String::new, |(node, _, copy)| {
+        format!("; {node} has an {} copy, see: orch help volume-moves", copy.status.as_str())
+    })
+}
+
 /// The record of a copy that a move writes, or has left behind.
 pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> Option<CopyRecord> {
     let copy = state.volumes().inactive_copy(node, id)?;
     let warning = match (&copy.status, state.outdated_until(copy)) {
         (InactiveStatus::Incomplete(id), _) => message(state, state.volumes().get_move(*id)?),
-        (InactiveStatus::Discarded, _) => "it is removed once no container has it".to_owned(),
-        (InactiveStatus::Outdated { since, node, .. }, until) => format!(
-            "it has the data of {}, and no job gets it; {}",
+        (InactiveStatus::Discarded, _) => {
+            "it is removed once no container has it, and nothing is mounted in it".to_owned()
+        }
+        (InactiveStatus::Outdated { since, node, is_partial, .. }, until) => format!(
+            "it has {} data of {}, and no job gets it; {}",
+            if *is_partial { "only part of the" } else { "the" },
             since.to_rfc3339(),
             until.map_or_else(
                 || format!("it is kept, since the copy on {node} is not known to be there"),
@@ -153,7 +173,7 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
         ),
     };
     Some(CopyRecord {
-        status: <&str>::from(&copy.status).to_owned(),
+        status: copy.status.as_str().to_owned(),
         disposable: false,
         only_copy: false,
         replicas: Vec::new(),
@@ -163,7 +183,7 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
     })
 }
 
-/// The directories of the host to which the jobs of a move may write.
+/// The directories of the host to which the jobs of a move may write, and the runs that delay it.
 pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<String> {
     let jobs = members.jobs().into_iter().filter_map(|id| Some((id, state.job(id)?)));
     let each = jobs.flat_map(|(id, job)| {
@@ -177,7 +197,14 @@ pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<
             _ => None,
         })
     });
-    each.collect()
+    let runs = members.jobs().into_iter().filter(|id| {
+        state.job(id).is_some_and(|job| !matches!(job.spec().kind, JobKind::Service { .. }))
+            && state.live_of(id).any(|alloc| alloc.node == order.from)
+    });
+    each.chain(runs.map(|id| {
+        format!("the move waits until the run of {} has ended", job_in_words(id, &order.project))
+    }))
+    .collect()
 }
 
 /// `active_bytes` are those of the files that the last pass has to read.

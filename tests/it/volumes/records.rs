@@ -1,9 +1,9 @@
 //! A database never starts empty by accident.
 
 use crate::engine::Engine;
-use crate::support::Cluster;
 use crate::support::docker::{IMAGE, docker_at, make_image};
 use crate::support::shell::Shell;
+use crate::support::{Cluster, SmallDisk};
 
 fn quick_cluster() -> Cluster {
     let mut cluster = Cluster::empty();
@@ -203,6 +203,9 @@ fn the_volumes_of_processes_are_listed_saved_restored_and_checked() {
     let save = format!("mkdir {volumes}/notes; orch volume save --all saved");
     shell.run(&save).code(1).says(&["warning: notes on n1: ", "1 of 2 volumes were not saved"]);
     shell.run("orch volume restore notes saved/notes@n1.tar.gz").ok();
+    let mounted = SmallDisk::mount(format!("{volumes}/orch-copy-1.notes/share").as_ref(), "1m");
+    shell.run("! orch volume rm orch-copy-1.notes").ok().says(&["share; unmount it first"]);
+    drop(mounted);
     shell.run("orch volume rm orch-copy-1.notes; orch restart notes").ok();
     starts(0, 2);
     starts(1, 1);

@@ -2280,7 +2280,7 @@ export interface components {
             to: string;
             /** @description The named volumes; in a dry run, also the anonymous ones. */
             volumes: components["schemas"]["PlannedVolume"][];
-            /** @description What stays behind. */
+            /** @description What stays behind, or delays it. */
             warnings: string[];
         };
         /** @description Moves a volume, with all that has to stay with it. */

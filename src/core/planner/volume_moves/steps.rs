@@ -12,6 +12,8 @@ use crate::state::volumes::{MoveChange, MoveStep};
 
 /// After a pass as short as this, another would not shorten the pause.
 const SHORT_PASS: Millis = Millis(500);
+/// Without a check, even a task that exits at once is ready for a moment.
+const STABLE_MIN: Millis = Millis::from_secs(1);
 
 fn is_ready(state: &State, node: &NodeName) -> bool {
     state.node(node).is_some_and(|node| node.state == NodeState::Ready)
@@ -76,7 +78,10 @@ fn next_change(state: &State, one: &VolumeMove, now: Timestamp) -> Option<MoveCh
         let waited = now.since(one.changed_at.max(node.state_since));
         node.state == NodeState::Ready && waited >= Millis(MOVE_READY_TIMEOUT_MS)
     });
-    (is_late || state.unready_member(one).is_none()).then(|| MoveStep::Settle.of(one))
+    let is_stable =
+        state.ready_members(one).into_iter().all(|(since, min)| since + min.max(STABLE_MIN) <= now);
+    (is_late || (is_stable && state.unready_member(one).is_none()))
+        .then(|| MoveStep::Settle.of(one))
 }
 
 /// The open moves whose turn it is, oldest first. A project has half of the turns of a node and of

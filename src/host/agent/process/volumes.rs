@@ -14,7 +14,7 @@ use super::{remove_tree, size_of};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeFuture;
 use crate::agent::sandbox::create_dir;
-use crate::agent::volume_store::{VolumeDirectory, VolumeStore, blocking};
+use crate::agent::volume_store::{VolumeDirectory, VolumeStore, blocking, check_removable};
 use crate::archive::volume_directory;
 use crate::env::disk::{replace, sync_directory};
 use crate::model::name::ProjectName;
@@ -140,6 +140,9 @@ impl ProcessVolumes {
 
     /// Creates a volume from a verified file, or replaces it in one step.
     pub(crate) fn restore(&self, name: &str, project: &str, file: File) -> io::Result<()> {
+        if self.path(name).try_exists()? {
+            check_removable(&self.path(name))?;
+        }
         let spare = self.spare(name)?;
         create_dir(&self.0, 0o711)?;
         create_dir(&spare, 0o700)?;
@@ -161,6 +164,7 @@ impl ProcessVolumes {
 
     /// Removes a volume, so that no part of it is ever left under its name.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        check_removable(&self.path(name))?;
         let spare = self.spare(name)?;
         fs::rename(self.path(name), &spare)?;
         fs::remove_file(self.identity_file(name))?;

@@ -112,7 +112,7 @@ impl VolumeTarget {
                 "volume {} on {} is the {} copy of a move; see: orch volume moves",
                 self.volume.name,
                 self.node.name,
-                <&str>::from(status)
+                status.as_str()
             ))),
         }
     }

@@ -1,7 +1,7 @@
 //! Moves, with the leader's steps taken by hand.
 
 use super::*;
-use crate::model::volume_move::{InactiveStatus, MoveOrder, MovePhase, MoveSource, VolumeMove};
+use crate::model::volume_move::{MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};
 use crate::volume_moves::{
     check_fit, check_still_free, copying_moves, drained_volumes, expired_copies, is_caught_up,
@@ -79,7 +79,7 @@ impl Site {
 
     fn inactive(&self, node: &str) -> Option<&'static str> {
         let copy = self.cluster.state.volumes().inactive_copy(&on(node).node, &data());
-        copy.map(|copy| <&InactiveStatus>::into(&copy.status))
+        copy.map(|copy| copy.status.as_str())
     }
 
     fn drain(&mut self, node: &str) {
@@ -304,4 +304,42 @@ fn a_port_that_is_taken_during_the_pause_prevents_the_switch() {
     site.run(plain("other", &format!("{port}, placement: {{ require: ['node.name == n1'] }}")));
     let VolumeMove { order, members, .. } = site.last_move();
     assert!(check_still_free(&site.cluster.state, &order, &members).unwrap_err().contains("5432"));
+}
+
+#[test]
+fn an_incomplete_copy_stays_if_its_source_is_gone() {
+    let mut site = Site::with_db();
+    site.begin("n0", "n1");
+    site.lose("n0");
+    site.cluster.apply(Command::RemoveNode { node: on("n0").node });
+    site.lead();
+    assert_eq!(
+        (site.last_move().phase, site.inactive("n1")),
+        (MovePhase::Failed, Some("incomplete"))
+    );
+    site.assert_waits("db", &["n0, which was removed"]);
+}
+
+#[test]
+fn a_drain_takes_the_volume_of_a_purged_job_to_a_node_with_its_runtime() {
+    let mut site = Site::with_db();
+    site.purge("db");
+    let mut spec = site.cluster.state.node(&on("n1").node).unwrap().spec.clone();
+    spec.runtimes.remove("docker");
+    site.cluster.apply(Command::RegisterNode { spec });
+    site.drain("n0");
+    assert_eq!(site.last_move().order.to.as_str(), "n2");
+}
+
+#[test]
+fn a_move_is_not_done_while_its_job_has_only_just_started() {
+    let mut site = Site::with_db();
+    site.begin("n0", "n1");
+    site.pause();
+    assert!(site.take(switch()));
+    site.settle();
+    let (since, _) = site.cluster.state.ready_members(&site.last_move())[0];
+    let steps = [since, since + Millis(60_000)]
+        .map(|now| plan_moves(&site.cluster.state, now, false).len());
+    assert_eq!(steps, [0, 1]);
 }

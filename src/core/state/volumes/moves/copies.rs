@@ -51,14 +51,18 @@ impl VolumeTable {
         all.filter(|(own, _)| (&own.0, own.1) == (job, index)).map(|(_, last)| *last).max()
     }
 
-    /// Gives up what a move has written, except `kept`.
+    /// Gives up what a move has written, except `kept`. It may be all that is left of the data.
     pub(in crate::volumes) fn discard_targets(&mut self, one: &VolumeMove, kept: &[MovedVolume]) {
         for copy in one.copies.iter().filter(|copy| kept.iter().all(|it| it.target != copy.target))
         {
             let known = self.inactive.get_mut(&(one.order.to.clone(), copy.target.clone()));
             if let Some(known) = known.filter(|it| it.status == InactiveStatus::Incomplete(one.id))
             {
-                known.status = InactiveStatus::Discarded;
+                let MovedVolume { source: volume, source_identity: current, .. } =
+                    one.recorded(copy).clone();
+                let (since, node) = (one.changed_at, one.order.from.clone());
+                known.status =
+                    InactiveStatus::Outdated { since, node, volume, current, is_partial: true };
             }
         }
     }
@@ -108,15 +112,21 @@ impl State {
 
     /// When an outdated copy is removed; none while the copy that replaced it is not known to be there.
     pub fn outdated_until(&self, copy: &InactiveCopy) -> Option<Timestamp> {
-        let InactiveStatus::Outdated { since, node, volume: named, current } = &copy.status else {
+        let InactiveStatus::Outdated { since, node, volume: named, current, is_partial } =
+            &copy.status
+        else {
             return None;
         };
         let ready = self.node(node).filter(|node| node.state == NodeState::Ready)?;
         let volume = self.volumes.get(&VolumeId::of_copy(&named.name, named.is_process).0);
         let mut copies = volume.into_iter().flat_map(|volume| volume.on(node));
-        copies
-            .any(|(_, one)| !one.is_gone() && one.identity == *current)
-            .then(|| (*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME))
+        copies.any(|(_, one)| !one.is_gone() && one.identity == *current).then(|| {
+            if *is_partial {
+                *since
+            } else {
+                (*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME)
+            }
+        })
     }
 }
 
@@ -236,20 +246,21 @@ impl VolumeTable {
         since: Timestamp,
         last: AllocId,
     ) {
-        let MoveOrder { from, to, volume: root, .. } = &one.order;
-        let named = one.copies.iter().find(|it| moved.replica.is_some() && it.source == *root);
-        let named = named.unwrap_or(moved);
-        let outdated = |since| InactiveStatus::Outdated {
+        let MoveOrder { from, to, .. } = &one.order;
+        let named = one.recorded(moved);
+        let outdated = |since, is_partial| InactiveStatus::Outdated {
+            is_partial,
             since,
             node: to.clone(),
             volume: named.target.clone(),
             current: named.target_identity.clone(),
         };
         for (key, mut known) in self.inactive.clone() {
-            if let InactiveStatus::Outdated { since, node, volume, current } = &known.status
+            if let InactiveStatus::Outdated { since, node, volume, current, is_partial } =
+                &known.status
                 && (node, volume, current) == (from, &moved.source, &moved.source_identity)
             {
-                known.status = outdated(*since);
+                known.status = outdated(*since, *is_partial);
             }
             // It must not hide the volumes that its replica brings along.
             known.replica.take_if(|(own, _)| key.0 == *to && Some(&*own) == moved.replica.as_ref());
@@ -259,7 +270,7 @@ impl VolumeTable {
         }
         let old = InactiveCopy {
             identity: moved.source_identity.clone(),
-            status: outdated(since),
+            status: outdated(since, false),
             replica: moved.replica.clone().zip(Some(last)),
         };
         self.inactive.insert((from.clone(), moved.source.clone()), old);

@@ -7,6 +7,7 @@ use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, MountOptions};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
+use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
 use crate::state::State;
@@ -76,6 +77,19 @@ impl State {
                 return Err(format!(
                     "volume {0} is being moved to {1}; wait, or: orch volume move {0} --cancel",
                     member.name, other.order.to
+                ));
+            }
+            let has_runtime = self.node(to).is_some_and(|node| {
+                if member.is_process {
+                    node.runtimes.contains("process")
+                } else {
+                    node.has_engine()
+                }
+            });
+            if !has_runtime && own.is_none() {
+                return Err(format!(
+                    "{to} lacks the runtime of volume {}; choose another node",
+                    member.name
                 ));
             }
             self.move_target(member, order, own, &[])?;
@@ -308,6 +322,15 @@ impl State {
             let job = self.job(id).filter(|job| job.active() && *index < job.replicas())?;
             matches!(job.spec().kind, JobKind::Service { .. }).then(|| (id, *index, &**job.spec()))
         })
+    }
+
+    /// Since when each of those is ready, with its `min_healthy`.
+    pub fn ready_members(&self, one: &VolumeMove) -> Vec<(Timestamp, Millis)> {
+        let each = self.moved_services(&one.members).filter_map(|(id, index, spec)| {
+            let alloc = self.live_in(id, index).find(|alloc| alloc.available())?;
+            Some((alloc.ready_since, spec.update.min_healthy))
+        });
+        each.collect()
     }
 
     /// The job of one of those that is not ready.

@@ -12,7 +12,9 @@ use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::{RuntimeError, RuntimeFuture};
-use crate::agent::volume_store::{VolumeDirectory, VolumeStore, no_access};
+use crate::agent::volume_store::{
+    VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
+};
 use crate::model::volume::VolumeIdentity;
 use crate::rpc::v1::TransferRequest;
 
@@ -83,6 +85,9 @@ impl VolumeStore for Docker {
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
+            let path = self.directory(Some(name)).await?.path;
+            blocking(move || if path.try_exists()? { check_removable(&path) } else { Ok(()) })
+                .await?;
             self.engine.call(Method::DELETE, &format!("/volumes/{name}"), String::new()).await?;
             self.anonymous.forget(name).await;
             Ok(())
