@@ -182,6 +182,7 @@ impl ApplyContext<'_> {
                     && alloc.changed_at >= since
                     && matches!(alloc.desired, Desired::Run)
                     && self.state.is_still_needed(alloc)
+                    && self.state.has_its_copies(alloc)
             })
             .cloned()
             .collect();

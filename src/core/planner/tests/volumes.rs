@@ -591,3 +591,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_lost_allocation_does_not_return_after_its_copy_was_restored_elsewhere() {
+    let mut site = Site::with_db();
+    site.disks.clear();
+    site.settle();
+    site.lose("n0");
+    site.restore_copy("n1");
+    site.register("n0", 1);
+    let live = site.cluster.state.live_of(&"db".parse().unwrap()).map(|one| one.node.as_str());
+    assert_eq!(Vec::from_iter(live), ["n1"]);
+}

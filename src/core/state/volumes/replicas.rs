@@ -17,6 +17,18 @@ fn copy_of(alloc: &Allocation, grant: &VolumeGrant) -> CopyId {
 }
 
 impl State {
+    /// Whether no copy of a lost allocation was given up, or restored elsewhere, since.
+    pub(crate) fn has_its_copies(&self, alloc: &Allocation) -> bool {
+        alloc.grant.volumes.iter().filter(|grant| grant.expected.is_some()).all(|grant| {
+            let (volume, copy) = (self.volumes.get(&grant.id), copy_of(alloc, grant));
+            volume.is_some_and(|volume| {
+                let own =
+                    volume.users.get(&alloc.job).and_then(|user| user.replicas.get(&alloc.index));
+                volume.copies.contains_key(&copy) && own.is_none_or(|own| own.node == copy.node)
+            })
+        })
+    }
+
     /// Makes a copy that of a replica.
     pub(super) fn assign_copy(&mut self, replica: Replica<'_>, mount: &VolumeUse, copy: &CopyId) {
         let is_framework = self.frameworks.of_job(replica.job).is_some();
