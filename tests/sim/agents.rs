@@ -305,7 +305,7 @@ impl Fleet {
     fn inject_fault(&mut self, cluster: &mut Cluster) {
         // Or few seeds would lose the disk with the database.
         let with_data = self.nodes.iter().position(|node| node.machine.has_volumes());
-        let with_data = with_data.filter(|_| below(4) == 0);
+        let with_data = with_data.filter(|_| below(4) == 0 && !super::volumes::moves_often());
         let victim = with_data.unwrap_or_else(|| below(HOSTS) as usize);
         let host = self.nodes[victim].host;
         let now = cluster.kernel.now;

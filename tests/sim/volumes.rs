@@ -118,6 +118,11 @@ impl SimVolume {
     }
 }
 
+/// Whether this seed has many moves, in place of many lost disks.
+pub fn moves_often() -> bool {
+    has_workload("many moves", 2)
+}
+
 /// Starts its operator on half of the seeds.
 pub fn begin(cluster: &mut Cluster) -> Option<HostId> {
     KNOWN.take();
@@ -138,9 +143,10 @@ async fn operate(api: Client, servers: usize) {
         let _ =
             http::send(&api, addr, (method, &path), body.as_bytes(), Duration::from_secs(3)).await;
     };
+    let rounds = if moves_often() { 10 } else { 1 };
     loop {
         let name = format!("db{}", below(2));
-        let job = json!({
+        let mut job = json!({
             "job": name,
             "project": PROJECT,
             "replicas": 1,
@@ -150,18 +156,27 @@ async fn operate(api: Client, servers: usize) {
             "stop_grace_period": "1500ms",
             "reschedule": { "delay": "500ms..8s" },
         });
+        if moves_often() {
+            (job["priority"], job["shutdown_delay"]) = (json!(90), json!("0s"));
+        }
         send("POST", "/v1/jobs".into(), job).await;
         sleep(between(2000, 5000)).await;
-        if let Some((volume, from, _)) = KNOWN.with_borrow(|known| known.current.clone()) {
-            let request =
-                json!({ "from": from, "to": format!("n{}", 1 + below(super::agents::HOSTS)) });
-            send("POST", format!("/v1/volumes/{volume}/move?project={PROJECT}"), request).await;
-        }
-        sleep(between(0, 9000)).await;
-        if below(4) == 0 {
-            let id = KNOWN.with_borrow(|known| known.last_move);
-            send("POST", format!("/v1/volume-moves/{id}/cancel?project={PROJECT}"), Value::Null)
+        for _ in 0..rounds {
+            if let Some((volume, from, _)) = KNOWN.with_borrow(|known| known.current.clone()) {
+                let request =
+                    json!({ "from": from, "to": format!("n{}", 1 + below(super::agents::HOSTS)) });
+                send("POST", format!("/v1/volumes/{volume}/move?project={PROJECT}"), request).await;
+            }
+            sleep(between(0, 9000 / rounds)).await;
+            if below(4 * rounds) == 0 {
+                let id = KNOWN.with_borrow(|known| known.last_move);
+                send(
+                    "POST",
+                    format!("/v1/volume-moves/{id}/cancel?project={PROJECT}"),
+                    Value::Null,
+                )
                 .await;
+            }
         }
         if KNOWN.with_borrow(|known| known.is_missing) {
             KNOWN.with_borrow_mut(|known| {
