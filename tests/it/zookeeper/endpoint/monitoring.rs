@@ -58,7 +58,6 @@ fn a_status_page_finds_a_healthy_cluster() {
                 && followers.len() == 2
                 && leader["zk_synced_followers"] == "2"
                 && leader["version"] != "0"
-                && leader[&format!("server.{}", leader["serverId"])].ends_with(":2181")
             {
                 for (status, names) in [(leader, usual), (leader, of_leader), (followers[0], usual)]
                 {
@@ -66,6 +65,8 @@ fn a_status_page_finds_a_healthy_cluster() {
                         assert!(status.contains_key(&format!("zk_{name}")), "{name}: {status:#?}");
                     }
                 }
+                let member = format!("server.{}", leader["serverId"]);
+                assert!(leader[&member].ends_with(":participant"), "{leader:#?}");
                 assert!(std::path::Path::new(&leader["dataDir"]).is_dir(), "{leader:#?}");
                 return;
             }
