@@ -90,6 +90,7 @@ pub use orch_agent as agent;
 pub use orch_copier as copier;
 pub use orch_network as network;
 pub use orch_overlay as overlay;
+pub use orch_restic as restic;
 
 // Program: settings, processes and the command line.
 pub use orch_bench as bench;

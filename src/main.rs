@@ -31,6 +31,10 @@ fn main() -> ExitCode {
         let code = orch::agent::process::copy(action, Path::new(root), Path::new(path));
         return ExitCode::from(code);
     }
+    if words.len() == 2 && words[1] == orch::rpc::backup::WORKER_COMMAND {
+        orch::restic::worker();
+        return ExitCode::SUCCESS;
+    }
     if std::process::id() == 1
         && words.get(1).is_some_and(|command| command == "agent")
         && let Some(code) = orch::agent::process::init(&words)

@@ -37,7 +37,7 @@ pub const PAGES: &[Page] = pages![
     "security"
     "access"
     "upgrade"
-    "backup"
+    "backup" "scheduled-backups"
     "volumes" "volume-moves"
     "operations"
     "pools"

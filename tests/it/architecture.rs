@@ -124,7 +124,7 @@ const SERIALIZED: &[(&str, &[&str])] = &[
     ("untold", &["state/runs"]),
 ];
 
-/// Licences that dependencies may have. MPL-2.0 is that of imbl, which is used unchanged.
+/// Licences that dependencies may have. MPL-2.0 is that of imbl and option-ext, which are used unchanged.
 const LICENCES: &[&str] = &[
     "0BSD",
     "Apache-2.0",
@@ -135,6 +135,7 @@ const LICENCES: &[&str] = &[
     "ISC",
     "MIT",
     "MIT-0",
+    "MPL-2.0",
     "MPL-2.0+",
     "Unicode-3.0",
     "Zlib",

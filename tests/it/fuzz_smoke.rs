@@ -217,6 +217,12 @@ fn indexes_of_moved_volumes() {
 }
 
 #[test]
+fn targets_and_tags_of_backups() {
+    let inputs = ["s3:https://s3.example.com:9000/b/p", "n1:/srv/b", "orch-volume=shop/db/1f"];
+    feed(&inputs.map(Vec::from), readers::backup::feed);
+}
+
+#[test]
 fn saved_volumes() {
     use orch::archive::volume::{VolumeOrigin, write};
     let (directory, mut tar, mut file) = (tempfile::tempdir().unwrap(), Vec::new(), Vec::new());

@@ -13,6 +13,7 @@ mod alert_rules;
 mod api;
 mod architecture;
 mod bad_input;
+mod backups;
 mod bench_schedule;
 mod bench_mesos;
 mod bench_volume;

@@ -13,6 +13,7 @@ pub mod alert;
 pub mod allocation;
 pub mod anomaly;
 pub mod autoscale;
+pub mod backup;
 pub mod certificate;
 pub mod checks;
 pub mod chronos;

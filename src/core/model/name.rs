@@ -137,6 +137,8 @@ names! {
     RoleName;
     /// The name of an issuer of identities.
     IssuerName;
+    /// The name of a backup in its project.
+    BackupName;
 }
 
 impl PolicyName {

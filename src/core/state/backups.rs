@@ -1,5 +1,10 @@
-//! When a snapshot of the whole cluster was last saved.
+//! When a snapshot of the whole cluster was last saved; `plans` has the scheduled backups.
 
+mod plans;
+mod selection;
+
+pub use self::plans::{BackupAction, BackupChange, BackupPlanTable, SavedCopy};
+pub use self::selection::{BackupSource, consistency_groups};
 use super::table::Table;
 use super::{ApplyContext, Reply, State};
 use crate::model::time::Timestamp;

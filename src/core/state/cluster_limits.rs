@@ -74,7 +74,7 @@ impl State {
     }
 
     /// For the project of each preview, that of its source.
-    fn preview_parents(&self) -> BTreeMap<Option<&ProjectName>, &ProjectName> {
+    pub(crate) fn preview_parents(&self) -> BTreeMap<Option<&ProjectName>, &ProjectName> {
         let all = self.sources.all();
         all.filter_map(|(id, one)| {
             Some((Some(&id.project), &one.spec.preview_of.as_ref()?.parent.project))

@@ -405,6 +405,8 @@ pub enum Command {
     },
     /// Like `RestoreCommit`, with the options that older formats lack.
     Restore { length: u64, checksum: u64, options: super::RestoreOptions },
+    /// Changes a backup, or one of its runs.
+    ChangeBackup(Box<super::backups::BackupChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -435,6 +437,7 @@ macro_rules! match_command {
             $crate::Command::ChangeMesosMasters($change) => $each,
             $crate::Command::ChangeVolumes($change) => $each,
             $crate::Command::ChangeProxies($change) => $each,
+            $crate::Command::ChangeBackup($change) => $each,
             $($others)*
         }
     };

@@ -11,6 +11,7 @@ use crate::alerts::AlertEvent;
 use crate::model::allocation::{AllocStatus, Health};
 use crate::model::anomaly::Anomaly;
 use crate::model::autoscale::ScalingState;
+use crate::model::backup::{BackupEvent, BackupId};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
@@ -176,6 +177,8 @@ pub enum Event {
         node: NodeName,
         change: VolumeEvent,
     },
+    /// A backup has changed, or a run of it has begun or ended.
+    BackupChanged { backup: BackupId, change: BackupEvent, message: String },
 }
 
 impl Event {
@@ -223,6 +226,7 @@ impl Event {
             | Self::PoolChanged { .. }
             | Self::SourceChanged { .. }
             | Self::VolumeChanged { .. }
+            | Self::BackupChanged { .. }
             | Self::LayerChanged { .. }
             | Self::SecretChanged { .. }
             | Self::Restored
@@ -484,6 +488,7 @@ macro_rules! row_event {
             | $crate::Event::SecretChanged { .. }
             | $crate::Event::SourceChanged { .. }
             | $crate::Event::VolumeChanged { .. }
+            | $crate::Event::BackupChanged { .. }
     };
 }
 
@@ -526,6 +531,14 @@ impl Event {
                 change: (*change).into(),
                 project: Some(&source.project),
                 name: Some(source.name.as_str()),
+                version: None,
+                message,
+            },
+            Self::BackupChanged { backup, change, message } => RowChange {
+                kind: "backup",
+                change: (*change).into(),
+                project: Some(&backup.project),
+                name: Some(backup.name.as_str()),
                 version: None,
                 message,
             },

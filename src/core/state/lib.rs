@@ -15,7 +15,7 @@ mod anonymous_volumes;
 mod apply;
 pub mod autoscale;
 mod backlog;
-mod backups;
+pub mod backups;
 pub mod budgets;
 mod bulk;
 pub mod certificates;
@@ -116,6 +116,7 @@ macro_rules! with_tables {
             volumes: crate::volumes::VolumeTable => Volume,
             proxies: crate::proxies::ProxyTable => Proxy,
             history: crate::history::HistoryTable => History,
+            backup_plans: crate::backups::BackupPlanTable => BackupPlan,
         }
     };
 }

@@ -74,6 +74,8 @@ pub enum Reply {
     Launched(Vec<Result<AllocId, LaunchRefusal>>),
     /// A move of volumes has begun.
     Move { id: u64 },
+    /// A backup has changed, and this run has begun.
+    Backup { run: Option<u64> },
 }
 
 /// A stored reply.

@@ -218,6 +218,9 @@ impl ApplyContext<'_> {
         for (id, _) in restored.secrets.clone().all() {
             restored.ensure_project(&id.project, self.stamp.at);
         }
+        for plan in now.backup_plans.all() {
+            restored.ensure_project(&plan.id.project, self.stamp.at);
+        }
         // Members are access, too.
         for project in restored.projects.clone().all().filter(|_| !other) {
             let mut project = (**project).clone();

@@ -60,6 +60,7 @@ pub mod time;
 pub mod topic;
 pub mod usage;
 pub mod variable;
+pub mod backup;
 pub mod volume;
 pub mod volume_move;
 pub mod zk;

@@ -54,6 +54,9 @@ pub struct CopyRecord {
     /// When it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_mounted_at: Option<Time>,
+    /// The time of its last backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_at: Option<Time>,
     /// What an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -83,6 +86,9 @@ pub struct JobVolume {
     pub node: String,
     /// As in the list of volumes.
     pub status: String,
+    /// The time of its last backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_at: Option<Time>,
 }
 
 /// The outcome of a reset.

@@ -28,6 +28,7 @@ pub(crate) struct EngineAccess {
 pub(crate) struct VolumeAccess {
     pub(crate) owner: TaskOwner,
     pub(crate) data_dir: PathBuf,
+    pub(crate) volume_roots: Vec<PathBuf>,
     /// Those that answer, by name.
     pub(crate) runtimes: BTreeMap<&'static str, Arc<dyn Runtime>>,
     /// The processes that run, each with one of its volumes.

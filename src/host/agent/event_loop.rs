@@ -146,6 +146,7 @@ async fn run_agent(
     let clock = env.clock.clone();
     facts::validate_config(&config)?;
     let store = Arc::new(AgentStore::open(&config.data_dir)?);
+    crate::backups::remove_leftovers(&config.data_dir);
     let mut identity = store.identity(|| clock.random())?;
     identity.renamed = recovery::restore_node_name(&mut config, &identity);
     let known = recovery::load_allocs(&store)?;

@@ -18,6 +18,7 @@ use orch_rpc as rpc;
 pub mod limits;
 mod assignment_cache;
 mod cgroup;
+mod backups;
 mod cleanup;
 mod config_files;
 mod converge;

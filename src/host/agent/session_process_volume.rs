@@ -1,11 +1,12 @@
 //! Sessions that save, restore and remove the volumes of processes.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Seek as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedRwLockWriteGuard, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -25,7 +26,7 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{SessionFrame, VolumeAction, VolumeRequest};
 
 impl VolumeAccess {
-    fn process_runtime(&self) -> Result<Arc<ProcessRuntime>, SessionFailure> {
+    pub(super) fn process_runtime(&self) -> Result<Arc<ProcessRuntime>, SessionFailure> {
         let runtime =
             self.runtimes.get("process").map(|one| one.clone() as Arc<dyn Any + Send + Sync>);
         let missing =
@@ -37,7 +38,21 @@ impl VolumeAccess {
         self.processes.iter().filter(move |(_, volume)| volume == name).map(|(key, _)| key)
     }
 
-    fn check_unused(&self, name: &str) -> Result<(), SessionFailure> {
+    /// The tasks with these volumes, once no save of another of their volumes has them paused.
+    pub(super) async fn lock_tasks(
+        &self,
+        names: &[String],
+        guards: &mut Vec<OwnedRwLockWriteGuard<()>>,
+    ) -> BTreeSet<TaskKey> {
+        let tasks =
+            BTreeSet::from_iter(names.iter().flat_map(|name| self.tasks_with(name)).cloned());
+        for key in &tasks {
+            guards.push(locks::exclusive(LockKey::Container(key.to_string())).await);
+        }
+        tasks
+    }
+
+    pub(super) fn check_unused(&self, name: &str) -> Result<(), SessionFailure> {
         self.tasks_with(name).next().map_or(Ok(()), |key| {
             let node = &self.owner.node;
             Err(SessionFailure(
@@ -97,14 +112,8 @@ impl AgentSession {
         let mut locks = vec![locks::exclusive(LockKey::Volume(name.clone())).await];
         let access = self.volume_access().await?;
         let runtime = access.process_runtime()?;
-        let mut tasks: Vec<_> =
-            access.tasks_with(name).filter(|_| !request.live).cloned().collect();
-        tasks.sort();
-        tasks.dedup();
-        for key in &tasks {
-            // Another of its volumes may be being saved.
-            locks.push(locks::exclusive(LockKey::Container(key.to_string())).await);
-        }
+        let paused = if request.live { &[] } else { std::slice::from_ref(name) };
+        let tasks = access.lock_tasks(paused, &mut locks).await;
         let suspensions: Vec<_> = tasks.iter().map(|key| Suspension::begin(key.alloc)).collect();
         let origin = VolumeOrigin { project: request.project.clone(), name: name.clone() };
         let (sink, mut chunks) = mpsc::channel(1);

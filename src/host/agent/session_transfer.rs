@@ -10,8 +10,6 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tonic::Streaming;
 
-use super::docker::VolumeOperation;
-use super::engine_access::EngineAccess;
 use super::runtime::Runtime;
 use super::sessions::{AgentSession, SessionFailure, disconnected};
 use super::volume_store::{VolumeLock, VolumePass, VolumeStore};
@@ -156,11 +154,7 @@ impl VolumeTransfer<'_> {
         }
         self.check(true).await?;
         let TransferRequest { name, project, process, .. } = self.request.clone();
-        if !process
-            && let Ok(EngineAccess { docker, owner, tasks, .. }) = self.session.engine().await
-        {
-            let (output, clock) = (self.session.output.clone(), self.session.clock.clone());
-            let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
+        if !process && let Ok(operation) = self.session.volume_operation(name, project).await {
             operation.remove_containers().await?;
         }
         Ok(self.store.remove_volume(&self.request.name).await?)

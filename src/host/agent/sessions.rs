@@ -136,6 +136,7 @@ impl AgentSession {
             Some(Kind::Find(find)) => return self.find(&find.mesos_tasks).await.map(|()| 0),
             Some(Kind::Volume(volume)) => return self.volume(volume, incoming).await.map(|()| 0),
             Some(Kind::Transfer(one)) => return self.transfer(&one, incoming).await.map(|()| 0),
+            Some(Kind::Backup(job)) => return self.backup(&job, incoming).await.map(|()| 0),
             Some(Kind::NetworkCheck(_)) => return self.check_network().await.map(|()| 0),
             Some(Kind::OneOff(new)) => return self.one_off(&request.task, new, incoming).await,
             _ => {}
@@ -189,6 +190,7 @@ impl AgentSession {
             Some(Kind::Forward(to)) => self.forward(&views, &to, incoming).await.map(|()| 0),
             Some(
                 Kind::Find(_)
+                | Kind::Backup(_)
                 | Kind::Image(_)
                 | Kind::Logs(_)
                 | Kind::NetworkCheck(_)

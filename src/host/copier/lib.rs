@@ -8,7 +8,9 @@
 //! The sender writes nothing, since its disk may be full. Neither side follows a link, or keeps the
 //! tree in memory. Everything blocks. Start at `scan`.
 
+mod local;
 mod metadata;
+mod read;
 mod receive;
 mod record;
 mod scan;
@@ -20,6 +22,8 @@ mod tests;
 
 pub use bytes::Bytes;
 
+pub use self::local::LocalCopy;
+pub use self::read::{TreeFile, read_tree};
 pub use self::receive::{TreeReceiver, usable_bytes};
 pub use self::record::CopyChannel;
 pub use self::scan::{TreeUsage, measure};

@@ -17,8 +17,8 @@ use crate::access::{
     variable,
 };
 use crate::cluster::{
-    certificate, dev, network, node, pool, proxy, rebalance, server, settings, setup, snapshot,
-    start,
+    backup, certificate, dev, network, node, pool, proxy, rebalance, server, settings, setup,
+    snapshot, start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
 use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, source, stop, topic};
@@ -94,7 +94,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "port-forward",
         ],
     ),
-    ("Run a cluster", &["dev", "setup", "server", "agent", "proxy", "node", "snapshot"]),
+    ("Run a cluster", &["dev", "setup", "server", "agent", "proxy", "node", "backup", "snapshot"]),
     (
         "Share a cluster, control access",
         &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
@@ -195,6 +195,8 @@ enum Command {
     Audit(audit::AuditArgs),
     /// Save, inspect or restore the cluster's state
     Snapshot(snapshot::SnapshotArgs),
+    /// Back up volumes and the cluster on a schedule, and restore them
+    Backup(backup::BackupArgs),
     /// Manage variables: configuration of the cluster, a project or a job
     Var(variable::VarArgs),
     /// Manage secrets: values that only the tasks which take them see
@@ -323,6 +325,9 @@ fn dispatch(cli: Cli, backends: &Backends) -> Outcome {
         Command::Ca(args) if args.is_offline() => {
             in_runtime(authority::run(args, &Context::offline(&globals)?))
         }
+        Command::Backup(args) if args.is_offline() => {
+            in_runtime(backup::run(args, &Context::offline(&globals)?))
+        }
         Command::Login(args) => in_runtime(login::login(args, &globals)),
         Command::Logout => in_runtime(login::logout(&globals)),
         other => in_runtime(run_client_command(other, Context::new(&globals)?, backends)),
@@ -387,6 +392,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Graph(args) => graph::run(args, &context).await,
         Command::Audit(args) => audit::run(args, &context).await,
         Command::Snapshot(args) => snapshot::run(args, &context, backends).await,
+        Command::Backup(args) => backup::run(args, &context).await,
         Command::Var(args) => variable::run(args, &context).await,
         Command::Project(args) => project::run(*args, &context).await,
         Command::Policy(args) => policy::run(args, &context).await,

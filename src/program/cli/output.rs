@@ -79,7 +79,7 @@ fn tone(word: &str) -> Tone {
         "synced" | "applied" => Tone::Good,
         "syncing" | "deploying" | "progressing" | "out_of_sync" | "drifted" | "held"
         | "suspended" => Tone::Busy,
-        "unreachable" | "reverted" | "blocked" => Tone::Bad,
+        "unreachable" | "reverted" | "blocked" | "late" => Tone::Bad,
         _ => Tone::Plain,
     }
 }

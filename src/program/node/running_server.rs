@@ -196,6 +196,10 @@ impl Server {
             .start(&supervisor)
             .map_err(NodeError::Audit)?;
         let files = server::ArtifactStore::start(vault.clone(), &data_dir, &supervisor);
+        supervisor.spawn(server::backups::BackupController {
+            vault: vault.clone(),
+            agents: handle.clone(),
+        });
         supervisor.spawn(server::CacheLookups {
             consensus: consensus.clone(),
             files: files.clone(),

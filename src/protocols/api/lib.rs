@@ -82,6 +82,7 @@ mod time;
 mod topics;
 mod usage;
 mod variables;
+mod backups;
 mod volumes;
 mod zk;
 
@@ -98,6 +99,7 @@ const RESOURCES: &[Resources] = &[
     advice::RESOURCES,
     alerts::RESOURCES,
     &[adopt::ROUTES, allocations::ROUTES, audit_log::ROUTES],
+    backups::RESOURCES,
     console::RESOURCES,
     &[deployments::ROUTES, endpoints::ROUTES, events::ROUTES],
     &[exec::ROUTES, files::ROUTES, forward::ROUTES],

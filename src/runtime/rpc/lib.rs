@@ -12,6 +12,7 @@ pub mod v1 {
     tonic::include_proto!("orch.v1");
 }
 
+pub mod backup;
 pub mod limits;
 mod logs;
 

@@ -21,6 +21,7 @@ mod anomalies;
 pub mod alerts;
 mod artifacts;
 mod autoscale;
+pub mod backups;
 mod checks;
 mod endpoints;
 mod handle;

@@ -92,6 +92,8 @@ pub const ORDERS_BYTES: usize = 1 << 20;
 pub const HUB_QUEUE_MAX: usize = 1024;
 /// Open sessions through one server.
 pub const SERVER_SESSIONS_MAX: usize = 1024;
+/// Backups that run at a time; up to twice as many for projects with fewer than a quarter of them.
+pub const BACKUP_RUNS_IN_FLIGHT: usize = 8;
 /// Milliseconds without progress after which the last pass of a move ends, and its jobs run again.
 pub const MOVE_STALL_MS: u64 = 120_000;
 /// Files that are listed of the artifacts of one step or cell; a download has all.

@@ -39,6 +39,8 @@ pub const API_QUEUE_TIMEOUT_MS: u64 = 30_000;
 pub const API_LISTS_MAX: usize = 32;
 /// Snapshots and dumps of znodes that one server sends at the same time; others wait.
 pub const API_DOWNLOADS_MAX: usize = 32;
+/// Repositories of backups that one server opens for requests at the same time; others wait.
+pub const API_BACKUP_WORKERS_MAX: usize = 4;
 /// Plans, policy tests and searches for moves that one server computes at the same time; others
 /// wait.
 pub const API_DRY_RUNS_MAX: usize = 4;

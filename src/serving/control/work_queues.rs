@@ -8,9 +8,9 @@ use crate::control::Problem;
 use crate::env::Offload;
 use crate::env::work::{Cancellation, Cancelled, Permit, WorkQueue};
 use crate::limits::{
-    API_DOWNLOADS_MAX, API_DRY_RUNS_MAX, API_LARGE_BODY_BYTES, API_LISTS_MAX, API_PARSES_MAX,
-    API_QUEUE_TIMEOUT_MS, API_READ_TIMEOUT_MS, API_SMALL_BODY_BYTES, API_SMALL_PARSES_MAX,
-    AUDIT_SEARCHES_MAX, QUERIES_MAX, REPORTS_AT_ONCE_MAX, SOURCE_DIFFS_MAX,
+    API_BACKUP_WORKERS_MAX, API_DOWNLOADS_MAX, API_DRY_RUNS_MAX, API_LARGE_BODY_BYTES,
+    API_LISTS_MAX, API_PARSES_MAX, API_QUEUE_TIMEOUT_MS, API_READ_TIMEOUT_MS, API_SMALL_BODY_BYTES,
+    API_SMALL_PARSES_MAX, AUDIT_SEARCHES_MAX, QUERIES_MAX, REPORTS_AT_ONCE_MAX, SOURCE_DIFFS_MAX,
 };
 
 /// Timeout of an expensive read, including the time in the queue.
@@ -24,6 +24,7 @@ pub struct WorkQueues {
     bodies: [WorkQueue; 3],
     lists: WorkQueue,
     downloads: WorkQueue,
+    backup_workers: WorkQueue,
     /// Plans, policy tests and searches for moves.
     pub dry_runs: WorkQueue,
     pub audit_searches: WorkQueue,
@@ -44,6 +45,7 @@ impl WorkQueues {
             bodies: [API_SMALL_PARSES_MAX, API_PARSES_MAX, API_PARSES_MAX].map(queue),
             lists: queue(API_LISTS_MAX),
             downloads: queue(API_DOWNLOADS_MAX),
+            backup_workers: queue(API_BACKUP_WORKERS_MAX),
             dry_runs: queue(API_DRY_RUNS_MAX),
             audit_searches: queue(AUDIT_SEARCHES_MAX),
             commits: queue(SOURCE_DIFFS_MAX),
@@ -76,6 +78,11 @@ impl WorkQueues {
     /// A permit for a response that occupies a thread while it is sent.
     pub async fn download(&self) -> Result<Permit, Problem> {
         acquire(&self.downloads, "downloads").await
+    }
+
+    /// A permit for a child process that opens a repository.
+    pub async fn backup_worker(&self) -> Result<Permit, Problem> {
+        acquire(&self.backup_workers, "requests for backups").await
     }
 }
 

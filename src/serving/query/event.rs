@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::control::ProjectScope;
 use crate::model::allocation::{AllocStatus, Health};
+use crate::model::backup::BackupEvent;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::pool::PoolEvent;
@@ -144,6 +145,7 @@ fn is_failure(event: &Event) -> bool {
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
         | Event::VolumeChanged { change: VolumeEvent::Missing | VolumeEvent::MoveFailed, .. }
+        | Event::BackupChanged { change: BackupEvent::Failed, .. }
         | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
         | Event::SourceChanged { change: SourceEvent::Failed | SourceEvent::Unreachable, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,

@@ -34,6 +34,7 @@ pub mod incident;
 pub mod logs;
 pub mod measurements;
 pub mod network_warnings;
+pub mod backup;
 pub mod volume;
 pub mod volume_move;
 pub mod volume_warnings;

@@ -47,13 +47,26 @@ pub fn record(
             .filter(|last| visible(&last.job))
             .map(|last| format!("{}.{}", last.job, last.index)),
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
+        last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
         warning: match status {
-            "missing" | "replaced" | "node_removed" => {
-                Some(remedies() + &volume_move::fallback(state, &copy.node, &id.copy(copy.number)))
-            }
+            "missing" | "replaced" | "node_removed" => Some(
+                from_backup(state, id, copy)
+                    .map_or_else(remedies, |text| format!("{text}; or {}", remedies()))
+                    + &volume_move::fallback(state, &copy.node, &id.copy(copy.number)),
+            ),
             _ => scattered(id, volume).or_else(|| unchecked(state, id, copy)),
         },
     })
+}
+
+/// How a lost copy returns from its last backup.
+fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    let known = state.volumes().get(id)?.copies.get(copy)?;
+    let has_node = state.node(&copy.node).is_some();
+    let last = known.backup.as_ref().filter(|_| known.is_gone() || !has_node)?;
+    let (name, at, command) = (&id.name, last.at.to_rfc3339(), last.backup.command("restore"));
+    let node = if has_node { "" } else { " --node NODE" };
+    Some(format!("volume {name} has a backup of {at}: {command} {name}{node}"))
 }
 
 fn scattered(id: &VolumeId, volume: &Volume) -> Option<String> {
@@ -97,11 +110,14 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         let own: BTreeSet<_> = own.collect();
         warnings.extend(scattered(&mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
+        warnings.extend(own.iter().find_map(|copy| from_backup(state, &mount.id, copy)));
         warnings.extend(own.iter().find_map(|copy| unchecked(state, &mount.id, copy)));
         rows.extend(own.into_iter().take(SHOWN).map(|copy| JobVolume {
             name: mount.id.copy_name(copy.number),
             node: copy.node.to_string(),
             status: state.copy_status(volume, copy).to_owned(),
+            last_backup_at:
+                volume.copies.get(copy).and_then(|one| Some(Time(one.backup.as_ref()?.at))),
         }));
     }
     rows.truncate(SHOWN);

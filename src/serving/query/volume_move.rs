@@ -179,6 +179,7 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
         replicas: Vec::new(),
         last_writer: None,
         last_mounted_at: None,
+        last_backup_at: None,
         warning: Some(warning),
     })
 }

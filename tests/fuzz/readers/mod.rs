@@ -2,6 +2,7 @@
 //! nor hangs, and what it accepts it can write and read again.
 
 pub mod audit_log;
+pub mod backup;
 pub mod certificate;
 pub mod compose;
 pub mod copier;
@@ -36,6 +37,7 @@ pub type Reader = fn(&[u8]);
 /// Each reader, by the name of its file.
 pub const ALL: &[(&str, Reader)] = &[
     ("audit_log", audit_log::feed),
+    ("backup", backup::feed),
     ("certificate", certificate::feed),
     ("compose", compose::feed),
     ("copier", copier::feed),

@@ -5,3 +5,5 @@ mod move_faults;
 mod moves;
 mod procedures;
 mod records;
+
+pub(crate) use self::records::postgres;

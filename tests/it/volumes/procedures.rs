@@ -57,9 +57,17 @@ fn databases_move_to_another_node_and_are_backed_up() {
     shell.wait("orch volume ls -o json -p shop | grep '\"size\": *8'");
 
     let directory = cluster.path().join("backup").display().to_string();
-    let job = block("job: backup").replace("'orch", &format!("'{}", program().display()));
-    shell.write("backup.yaml", &job.replace("/srv/backup", &directory));
-    shell.run(block("orch run backup.yaml")).ok();
+    // A job can save them with its own identity.
+    let job = format!(
+        "job: backup\nproject: shop\ntrigger: {{ cron: '30 2 * * *' }}\nidentity: true\n\
+         command: [{}, volume, save, --all, {directory}/today]\n",
+        program().display()
+    );
+    shell.write("backup.yaml", &job);
+    shell
+        .run("orch role put saver read:job exec:job; orch role bind saver job:backup -p shop")
+        .ok();
+    shell.run("orch run backup.yaml; orch runs start backup -p shop").ok();
     shell.wait(&format!("tar xOf {directory}/*/shop_{key}@n2.tar.gz | grep shop/db"));
     assert_eq!(shell.run(&format!("ls {directory}/*")).stdout.lines().count(), 1);
 }

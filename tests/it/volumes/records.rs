@@ -13,7 +13,7 @@ fn quick_cluster() -> Cluster {
 }
 
 /// The programs of the host's PostgreSQL.
-pub(super) fn postgres() -> String {
+pub(crate) fn postgres() -> String {
     let versions =
         std::fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL; scripts/test installs it");
     let found = versions

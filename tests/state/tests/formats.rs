@@ -26,6 +26,7 @@ use crate::jobfile::{self, Format};
 use crate::model::access::{
     ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
 };
+use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
 use crate::model::certificate::{
     AcmeAccount, Certificate, CertificateOrigin, IssuanceFailure, RawBytes,
 };
@@ -47,6 +48,7 @@ use crate::model::work::WorkMeter;
 use crate::state::access::AccessChange;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscale::ScalingAction;
+use crate::state::backups::BackupAction;
 use crate::state::budgets::BudgetChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::checks::StepDecision;
@@ -128,7 +130,11 @@ pub(super) fn later_commands() -> Vec<Command> {
         has_processes: true,
         volumes: vec![volume.clone()],
     };
+    let nightly = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let backup = CopyBackup { backup: nightly.clone(), series: "1".into(), at: Timestamp(1) };
+    let sealed = crate::model::certificate::RawBytes(vec![1]);
     let changes = [
+        VolumeChange::RestoredFrom { node: node.clone(), volume: volume.clone(), backup },
         VolumeChange::Listed(listing),
         VolumeChange::Move(MoveChange::Drain { node: node.clone(), deadline: None }),
         VolumeChange::Restored { node, volume },
@@ -142,6 +148,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         ProxyChange::Report(name(), Vec::new()).into(),
         ProxyChange::SetState(name(), crate::model::node::NodeState::Lost).into(),
         ProxyChange::Remove(name()).into(),
+        BackupAction::Put { spec: BackupSpec::example().into(), sealed, start: true }.on(&nightly),
         crate::state::roles::RoleChange::ExtendOlderThan(Timestamp(1)).into(),
         FrameworkChange::Update { job: "etl".parse().unwrap(), epoch: 1, info: Default::default() }
             .into(),

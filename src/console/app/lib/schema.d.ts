@@ -627,6 +627,195 @@ export interface components {
              */
             total: number;
         };
+        /** @description The outcome of that. */
+        BackupRestored: {
+            /** @description Where its contents come from. */
+            snapshot: components["schemas"]["BackupSnapshotRow"];
+            /** @description The volume. */
+            volume: components["schemas"]["VolumeRestored"];
+        };
+        /** @description A backup. */
+        BackupRow: {
+            last_success_at?: components["schemas"]["Time"] | null;
+            /** @description What is wrong; may be empty. */
+            message: string;
+            /** @description Its name. */
+            name: string;
+            next_run_at?: components["schemas"]["Time"] | null;
+            /** @description Its project. */
+            project: string;
+            /** @description Its last runs, newest first. */
+            runs: components["schemas"]["BackupRunRow"][];
+            /** @description What it saves, in words. */
+            saves: string;
+            /** @description Its schedule, in words. */
+            schedule: string;
+            /** @description Its settings, with all defaults. */
+            settings: components["schemas"]["BackupSettings"];
+            /** @description `running`, `paused`, `failed`, `late`, `succeeded`, or `pending` before its first run. */
+            status: string;
+            /** @description The copies of volumes that it saves, the one with the oldest backup first. */
+            volumes: components["schemas"]["BackupVolumeRow"][];
+            /** @description What it does not protect. */
+            warnings: string[];
+        };
+        /** @description A run of a backup. */
+        BackupRunRow: {
+            /**
+             * Format: int64
+             * @description Their size.
+             */
+            bytes: number;
+            ended_at?: components["schemas"]["Time"] | null;
+            /** @description Its first errors. */
+            errors: string[];
+            /**
+             * Format: int64
+             * @description Its ID.
+             */
+            id: number;
+            /**
+             * Format: int64
+             * @description The longest pause of a job.
+             */
+            pause_ms: number;
+            /**
+             * Format: int64
+             * @description The copies of volumes that it has saved, or 1 for the cluster.
+             */
+            saved: number;
+            /** @description Its start. */
+            started_at: components["schemas"]["Time"];
+            /** @description `running`, `succeeded` or `failed`. */
+            status: string;
+            /**
+             * Format: int64
+             * @description What it has written to the target for them.
+             */
+            uploaded_bytes: number;
+            /** @description What it has left for a later run. */
+            warning?: string | null;
+        };
+        /** @description The settings of a backup. Those that are left out get their defaults. */
+        BackupSettings: {
+            /**
+             * @description Save the volumes of all projects.
+             * @default false
+             */
+            all_projects: boolean;
+            /**
+             * @description By job, a shell command that runs first in each of its replicas.
+             * @default {}
+             */
+            before: {
+                [key: string]: string;
+            };
+            /**
+             * @description Save the cluster's state and keyring, and no volumes.
+             * @default false
+             */
+            cluster: boolean;
+            /**
+             * @description Or their times, as a pattern of cron.
+             * @default null
+             */
+            cron: string | null;
+            /**
+             * @description The time between runs [default: 1h for the cluster, 24h for volumes].
+             * @default null
+             */
+            every: string | null;
+            /**
+             * @description How long snapshots are kept [default: 14d].
+             * @default null
+             */
+            keep: string | null;
+            /**
+             * Format: int32
+             * @description How many of the last snapshots are kept at any age [default: 3].
+             * @default null
+             */
+            keep_last: number | null;
+            /**
+             * @description Read volumes while they are in use, without a local copy or a pause.
+             * @default false
+             */
+            live: boolean;
+            /**
+             * @description The longest pause of a job [default: 30s].
+             * @default null
+             */
+            max_pause: string | null;
+            /**
+             * @description S3's region [default: the one in a host name of Amazon, or us-east-1].
+             * @default null
+             */
+            region: string | null;
+            /**
+             * @description The longest duration of a run [default: 24h].
+             * @default null
+             */
+            timeout: string | null;
+            /**
+             * @description The repository: `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY`.
+             * @default
+             */
+            to: string;
+            /**
+             * @description Only these volumes [default: all that are not disposable].
+             * @default []
+             */
+            volumes: string[];
+            /**
+             * @description The time zone of the schedule [default: UTC].
+             * @default null
+             */
+            zone: string | null;
+        };
+        /** @description A snapshot of restic's: the cluster, or volumes of one node at one moment. */
+        BackupSnapshotRow: {
+            /** @description It has all that was written before this time. */
+            at: components["schemas"]["Time"];
+            /**
+             * Format: int64
+             * @description Their size.
+             */
+            bytes: number;
+            /** @description The names of its volumes, or `cluster`. */
+            contents: string[];
+            /** @description It is of a copy that was reset or removed, or of another cluster. */
+            earlier: boolean;
+            /** @description The node or server that it comes from. */
+            host: string;
+            /** @description The first digits of its ID, as restic shows them. */
+            id: string;
+        };
+        /** @description The snapshots in a backup's repository. */
+        BackupSnapshots: {
+            /**
+             * Format: int64
+             * @description The number of those that can't be read.
+             */
+            damaged: number;
+            /** @description Newest first. */
+            items: components["schemas"]["BackupSnapshotRow"][];
+        };
+        /** @description The copy of a volume that a backup saves. */
+        BackupVolumeRow: {
+            last_backup_at?: components["schemas"]["Time"] | null;
+            /** @description Its name in the engine. */
+            name: string;
+            /** @description Its node. */
+            node: string;
+        };
+        /** @description The outcome of a write. */
+        BackupWritten: {
+            /**
+             * Format: int64
+             * @description The ID of the run that has begun.
+             */
+            run?: number | null;
+        };
         /** @description The holder of a role. */
         BindingRow: {
             /** @description The only project where it counts; absent: the whole cluster. */
@@ -876,6 +1065,7 @@ export interface components {
         CopyRecord: {
             /** @description Whether no job depends on it. */
             disposable: boolean;
+            last_backup_at?: components["schemas"]["Time"] | null;
             last_mounted_at?: components["schemas"]["Time"] | null;
             /** @description The replica that last mounted it for writing. */
             last_writer?: string | null;
@@ -1871,6 +2061,7 @@ export interface components {
         };
         /** @description The copy of a named volume that replicas of a job have. */
         JobVolume: {
+            last_backup_at?: components["schemas"]["Time"] | null;
             /** @description Its name in the engine. */
             name: string;
             /** @description Its node. */
@@ -2780,6 +2971,36 @@ export interface components {
                 /** @description Whether it signs new certificates. */
                 signs: boolean;
                 trusted_until?: components["schemas"]["Time"] | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_BackupRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                last_success_at?: components["schemas"]["Time"] | null;
+                /** @description What is wrong; may be empty. */
+                message: string;
+                /** @description Its name. */
+                name: string;
+                next_run_at?: components["schemas"]["Time"] | null;
+                /** @description Its project. */
+                project: string;
+                /** @description Its last runs, newest first. */
+                runs: components["schemas"]["BackupRunRow"][];
+                /** @description What it saves, in words. */
+                saves: string;
+                /** @description Its schedule, in words. */
+                schedule: string;
+                /** @description Its settings, with all defaults. */
+                settings: components["schemas"]["BackupSettings"];
+                /** @description `running`, `paused`, `failed`, `late`, `succeeded`, or `pending` before its first run. */
+                status: string;
+                /** @description The copies of volumes that it saves, the one with the oldest backup first. */
+                volumes: components["schemas"]["BackupVolumeRow"][];
+                /** @description What it does not protect. */
+                warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -4608,6 +4829,17 @@ export interface components {
              */
             wait: string | null;
         };
+        /** @description Adding or replacing a backup. For the same target, secrets that are left out stay. */
+        PutBackup: {
+            /** @description S3's access key ID. */
+            access_key_id?: string | null;
+            /** @description The repository's password. The cluster does not keep it. */
+            password?: string | null;
+            /** @description S3's secret access key. */
+            secret_access_key?: string | null;
+            /** @description Its settings. */
+            settings: components["schemas"]["BackupSettings"];
+        };
         /** @description The settings of a pool, with either `webhook` or `job`. */
         PutPool: {
             /** @description How long a node may take to join, to stop, or to reconnect [default: 10m]. */
@@ -5007,6 +5239,19 @@ export interface components {
              * @description Bytes.
              */
             memory: number;
+        };
+        /** @description Restoring a volume from a backup. */
+        RestoreBackup: {
+            /** @description Another name for the restored volume. */
+            name?: string | null;
+            /** @description The node [default: the one that has or had the volume]. */
+            node?: string | null;
+            /** @description Replace the contents of a volume that exists. */
+            replace?: boolean;
+            /** @description The snapshot [default: the last one of the volume]. */
+            snapshot?: string | null;
+            /** @description The volume's name in the engine, or in a job's file. */
+            volume: string;
         };
         /** @description What a restore would do, apart from ZooKeeper's tree. */
         RestorePlan: {

@@ -41,6 +41,20 @@ pub const PORT_ADDRESSES_MAX: usize = 8;
 pub const VOLUMES_MAX: usize = 64;
 /// Jobs of which a volume remembers the copies; beyond that, it forgets those that are purged.
 pub const VOLUME_JOBS_KEPT: usize = 64;
+/// Backups of a project.
+pub const PROJECT_BACKUPS_MAX: usize = 16;
+/// Volumes that a backup names, and its commands.
+pub const BACKUP_LIST_MAX: usize = 64;
+/// A backup's target, password or command, and each of its errors.
+pub const BACKUP_TEXT_BYTES_MAX: usize = 1024;
+/// Runs that are kept of a backup.
+pub const BACKUP_RUNS_KEPT: usize = 10;
+/// Errors that are kept of a backup's run.
+pub const BACKUP_ERRORS_KEPT: usize = 5;
+/// Retries of a failed backup before the next time of its schedule.
+pub const BACKUP_RETRIES_MAX: u32 = 2;
+/// Delay before each retry of a backup.
+pub const BACKUP_RETRY_MS: u64 = 15 * 60_000;
 /// Volumes that move together.
 pub const MOVE_VOLUMES_MAX: usize = 64;
 /// Replicas that move with them.

@@ -1,5 +1,6 @@
 //! Replicas follow their volumes, on nodes with disks that can be lost.
 
+mod backups;
 mod moves;
 
 use std::collections::BTreeMap;

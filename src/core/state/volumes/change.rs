@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MoveChange;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
+use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::format::FOURTH;
@@ -25,6 +26,8 @@ pub enum VolumeChange {
     Reset { id: VolumeId, copies: Vec<CopyId> },
     /// A move to another node.
     Move(MoveChange),
+    /// Like `Restored`, in place of the copy that the backup was made of.
+    RestoredFrom { node: NodeName, volume: FoundVolume, backup: CopyBackup },
 }
 
 /// The volumes of a node at one moment.
@@ -63,7 +66,7 @@ impl Change for VolumeChange {
     fn name(&self) -> &'static str {
         match self {
             Self::Listed(_) => "list_volumes",
-            Self::Restored { .. } => "restore_volume",
+            Self::Restored { .. } | Self::RestoredFrom { .. } => "restore_volume",
             Self::Removed { .. } => "remove_volume",
             Self::Reset { .. } => "reset_volume",
             Self::Move(_) => "move_volume",
@@ -82,9 +85,9 @@ impl Change for VolumeChange {
                 let known = state.volumes.on(&listing.node).map(|(id, _)| work(id));
                 known.chain(listing.volumes.iter().map(|found| work(&found.id))).sum()
             }
-            Self::Restored { volume: FoundVolume { id, .. }, .. } | Self::Removed { id, .. } => {
-                work(id)
-            }
+            Self::Restored { volume: FoundVolume { id, .. }, .. }
+            | Self::RestoredFrom { volume: FoundVolume { id, .. }, .. }
+            | Self::Removed { id, .. } => work(id),
             Self::Reset { id, copies } => work(id) * copies.len() as u64,
             Self::Move(_) => cost::ALLOCATION,
         }
@@ -93,7 +96,10 @@ impl Change for VolumeChange {
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
         match self {
             Self::Listed(listing) => return context.record_listing(listing),
-            Self::Restored { node, volume } => context.record_restore(node, volume),
+            Self::Restored { node, volume } => context.record_restore(node, volume, None),
+            Self::RestoredFrom { node, volume, backup } => {
+                context.record_restore(node, volume, Some(backup))
+            }
             Self::Move(change) => return context.change_move(change),
             Self::Removed { id, copy } => {
                 context.release_copy(&copy.node, id.copy(copy.number));
@@ -287,7 +293,12 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn record_restore(&mut self, node: &NodeName, restored: &FoundVolume) {
+    fn record_restore(
+        &mut self,
+        node: &NodeName,
+        restored: &FoundVolume,
+        from: Option<&CopyBackup>,
+    ) {
         let id = &restored.id;
         self.release_copy(node, id.copy(restored.number));
         let copy = CopyId { node: node.clone(), number: restored.number };
@@ -295,10 +306,20 @@ impl ApplyContext<'_> {
         let volume = self.state.volumes.record(id, &restored.project, RecordOrigin::Placement);
         volume.end_upgrade();
         let is_spare = !lost.contains(&copy) && !volume.is_assigned(&copy);
-        let rank = |one: &CopyId| (!volume.is_assigned(one), one.number != copy.number);
+        let saved = volume
+            .copies
+            .iter()
+            .find(|(_, one)| from.is_some_and(|from| one.series() == Some(&from.series)));
+        let saved = saved.map(|(id, _)| id.clone());
+        let rank = |one: &CopyId| {
+            (Some(one) != saved.as_ref(), !volume.is_assigned(one), one.number != copy.number)
+        };
         let replaced = lost.into_iter().filter(|_| is_spare).min_by_key(rank);
         let known = self.put_found(&copy, restored);
         known.is_restored = true;
+        // No two copies continue one series.
+        let continues = saved.is_none() || saved == replaced || saved.as_ref() == Some(&copy);
+        known.backup = from.filter(|_| continues).cloned().map(Into::into);
         known.is_disposable = false;
         self.emit_volume(id, &copy, VolumeEvent::Restored);
         if let Some(replaced) = replaced {

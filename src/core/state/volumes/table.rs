@@ -6,11 +6,13 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{InactiveCopy, InactiveStatus, VolumeMove};
 use crate::state::State;
+use crate::state::backups::SavedCopy;
 use crate::state::table::Table;
 
 /// A named volume.
@@ -70,6 +72,8 @@ pub struct VolumeCopy {
     /// It has a further number only because an inactive copy had the first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_substitute: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Arc<CopyBackup>>,
 }
 
 /// What is known of a copy.
@@ -118,6 +122,12 @@ impl VolumeUser {
 }
 
 impl VolumeCopy {
+    /// The series of its snapshots in backups. It begins with its ID, so that records from before
+    /// its first backup know it too.
+    pub fn series(&self) -> Option<&str> {
+        self.backup.as_ref().map(|last| &*last.series).or(self.identity.id())
+    }
+
     /// Whether its node has reported that it is gone.
     pub fn is_gone(&self) -> bool {
         matches!(self.status, CopyStatus::Missing | CopyStatus::Replaced)
@@ -298,6 +308,14 @@ impl VolumeTable {
 
     pub(super) fn copy_mut(&mut self, id: &VolumeId, copy: &CopyId) -> Option<&mut VolumeCopy> {
         self.get_mut(id)?.copies.get_mut(copy)
+    }
+
+    /// Unless the copy was replaced meanwhile.
+    pub(crate) fn record_backup(&mut self, saved: &SavedCopy) {
+        let known = self.copy_mut(&saved.volume, &saved.copy);
+        if let Some(known) = known.filter(|known| !known.identity.differs_from(&saved.identity)) {
+            known.backup = Some(saved.backup.clone().into());
+        }
     }
 
     /// A copy, which is recorded if it is not yet.

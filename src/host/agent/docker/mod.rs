@@ -35,4 +35,4 @@ mod warm;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, DockerSettings, EngineFacts};
-pub(super) use volumes::{ChannelWriter, VolumeOperation};
+pub(super) use volumes::{ChannelWriter, ContainerPause, VolumeOperation};

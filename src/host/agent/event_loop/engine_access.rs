@@ -40,6 +40,7 @@ impl EventLoop {
         Some(VolumeAccess {
             owner: self.owner.borrow().clone()?,
             data_dir: self.config.data_dir.clone(),
+            volume_roots: self.config.volume_roots.clone(),
             runtimes: self.runtimes.clone(),
             processes,
         })

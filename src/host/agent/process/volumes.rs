@@ -138,24 +138,33 @@ impl ProcessVolumes {
         Ok(volumes)
     }
 
-    /// Creates a volume from a verified file, or replaces it in one step.
-    pub(crate) fn restore(&self, name: &str, project: &str, file: File) -> io::Result<()> {
+    /// An empty directory for the new contents of a volume, which the caller removes.
+    pub(crate) fn begin_restore(&self, name: &str) -> io::Result<PathBuf> {
         if self.path(name).try_exists()? {
             check_removable(&self.path(name))?;
         }
         let spare = self.spare(name)?;
         create_dir(&self.0, 0o711)?;
-        create_dir(&spare, 0o700)?;
-        let restored = volume_directory::unpack(file, &spare).and_then(|new| {
-            let _guard = IDENTITIES.lock();
-            if self.path(name).try_exists()? {
-                renameat_with(CWD, &new, CWD, self.path(name), RenameFlags::EXCHANGE)?;
-            } else {
-                fs::rename(&new, self.path(name))?;
-            }
-            self.identity(name, project)?;
-            sync_directory(&self.0)
-        });
+        create_dir(&spare, 0o700).map(|()| spare)
+    }
+
+    /// Makes a directory in that the volume, in one step.
+    pub(crate) fn replace(&self, name: &str, project: &str, new: &Path) -> io::Result<()> {
+        let _guard = IDENTITIES.lock();
+        if self.path(name).try_exists()? {
+            renameat_with(CWD, new, CWD, self.path(name), RenameFlags::EXCHANGE)?;
+        } else {
+            fs::rename(new, self.path(name))?;
+        }
+        self.identity(name, project)?;
+        sync_directory(&self.0)
+    }
+
+    /// Creates or replaces a volume from a verified file.
+    pub(crate) fn restore(&self, name: &str, project: &str, file: File) -> io::Result<()> {
+        let spare = self.begin_restore(name)?;
+        let restored = volume_directory::unpack(file, &spare)
+            .and_then(|new| self.replace(name, project, &new));
         if let Err(error) = remove_tree(&spare) {
             tracing::warn!(%error, path = %spare.display(), "can't remove what a restore has left");
         }

@@ -1,16 +1,22 @@
-//! The cases of a move of volumes. Finding its members reads the old node's allocations and volumes.
+//! The cases of a move of volumes, and of their backup. Finding the members of a move reads the old
+//! node's allocations and volumes.
 
 use super::cluster::{
     PROJECT, StateBuilder, joined, named, node, parsed, place, report, spec, submit,
 };
 use super::{Case, case};
 use crate::model::allocation::AllocStatus;
+use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
+use crate::model::certificate::RawBytes;
 use crate::model::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX};
 use crate::model::node::NodeSpec;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveOrder, MoveProgress, MoveSource};
 use crate::state::Command;
-use crate::state::volumes::{FoundVolume, MoveChange, MoveStep, VolumeChange, VolumeListing};
+use crate::state::backups::{BackupAction, SavedCopy};
+use crate::state::volumes::{
+    CopyId, FoundVolume, MoveChange, MoveStep, VolumeChange, VolumeListing,
+};
 use orch_rpc::limits::NODE_VOLUMES_MAX;
 
 pub(super) const CASES: &[Case] = &[
@@ -31,6 +37,24 @@ pub(super) const CASES: &[Case] = &[
         cluster.apply([stop, report(parsed("n0"), &allocs, AllocStatus::Stopped)]);
         cluster.apply([step(cluster, MoveStep::Verify)]);
         vec![step(cluster, MoveStep::Switch(MoveProgress::default()))]
+    }),
+    case("record the backup of 64 volumes that 128 jobs share", |cluster| {
+        add_members(cluster, MOVE_VOLUMES_MAX);
+        let id = BackupId { project: parsed(PROJECT), name: parsed("nightly") };
+        let (spec, sealed) = (BackupSpec::example().into(), RawBytes(Vec::new()));
+        cluster.apply([BackupAction::Put { spec, sealed, start: true }.on(&id)]);
+        let (run, at) = (cluster.state.stamp().index, cluster.state.stamp().at);
+        let saved = |(volume, identity)| SavedCopy {
+            volume,
+            identity,
+            copy: CopyId { node: parsed("n0"), number: 0 },
+            backup: CopyBackup { backup: id.clone(), series: String::new(), at },
+        };
+        let saved = (0..cluster.size(MOVE_VOLUMES_MAX)).map(volume).map(saved).collect();
+        vec![
+            BackupAction::Report { run, report: Default::default(), saved, has_ended: true }
+                .on(&id),
+        ]
     }),
 ];
 

@@ -1,5 +1,6 @@
 //! Commands that run a cluster.
 
+pub(crate) mod backup;
 pub(crate) mod certificate;
 pub(crate) mod dev;
 pub(crate) mod drain;

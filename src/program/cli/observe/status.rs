@@ -6,6 +6,7 @@ use super::inspect::limits;
 use super::{alert, notifications, ps};
 use crate::access::project;
 use crate::client::ApiCall;
+use crate::cluster::backup;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::jobs::deploy;
@@ -90,6 +91,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         // Servers of older releases don't have the route.
         let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
         let text = source::show::overview(args.project.name(), context).await
+            + &backup::show::overview(args.project.name(), context).await
             + &marathon_warnings(&status, output)
             + &exceptions(args, context).await
             + &crate::cluster::certificate::warnings(context).await
@@ -234,8 +236,12 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     text.push_str(&limits(&status.spec));
     text.extend(status.images.iter().map(image_line));
     for volume in &status.volumes {
-        let JobVolume { name, node, status } = volume;
-        text.push_str(&format!("volume: {name} on {node}, {}\n", status.replace('_', " ")));
+        let JobVolume { name, node, status, last_backup_at } = volume;
+        let backup = backup::show::last_backup(output.now, *last_backup_at);
+        text.push_str(&format!(
+            "volume: {name} on {node}, {}, {backup}\n",
+            status.replace('_', " ")
+        ));
     }
     let blocked = status.blocked_by.iter().map(|other| &other.message);
     for warning in blocked.chain(&status.warnings) {

@@ -12,6 +12,7 @@ use reqwest::Method;
 
 use self::lookup::{VolumeScope, not_found};
 use crate::client::ApiCall;
+use crate::cluster::backup::show::last_backup;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::NodeName;
@@ -189,6 +190,7 @@ async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<()
         lines.push(format!("  used by: {}", used_by(row)));
         if let Some(record) = &row.record {
             lines.push(format!("  copy of: {}", or_dash(record.replicas.join(", "))));
+            lines.push(format!("  {}", last_backup(context.output.now, record.last_backup_at)));
             if let Some((writer, at)) = record.last_writer.as_ref().zip(record.last_mounted_at) {
                 lines.push(format!(
                     "  last mounted for writing: by {writer}, {} ago",

@@ -25,8 +25,8 @@ struct VolumeDeclaration {
 
 /// The named volumes of the kept versions of all jobs, by their name in the engine.
 #[derive(Debug)]
-pub(super) struct VolumeCatalog {
-    pub(super) state: Arc<State>,
+pub(crate) struct VolumeCatalog {
+    pub(crate) state: Arc<State>,
     declared: BTreeMap<String, VolumeDeclaration>,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn may_claim(caller: &Caller) -> bool {
 }
 
 impl VolumeCatalog {
-    pub(super) async fn read(context: &Context) -> Result<Self, Problem> {
+    pub(crate) async fn read(context: &Context) -> Result<Self, Problem> {
         let state = context.newest().await?.state;
         blocking(context, move || {
             let mut declared = BTreeMap::<_, VolumeDeclaration>::new();
@@ -142,7 +142,7 @@ impl VolumeCatalog {
     }
 
     /// The engine's name for the volume that a project's files call `typed`.
-    pub(super) fn resolve(&self, typed: &str, project: &ProjectName) -> String {
+    pub(crate) fn resolve(&self, typed: &str, project: &ProjectName) -> String {
         let mut names = std::iter::once(typed).chain(self.declared.keys().map(String::as_str));
         let found = names.find(|name| {
             matches_name(name, project.as_str(), typed) && self.is_known_to(name, project)

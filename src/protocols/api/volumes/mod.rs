@@ -1,7 +1,7 @@
 //! `/v1/volumes`: the volumes on nodes. Each request asks agents, and adds the records of the state,
 //! which are all that is known while a node is down. Start at `catalog` for the ownership of volumes.
 
-mod catalog;
+pub(super) mod catalog;
 pub(super) mod list;
 mod moves;
 pub(super) mod single;

@@ -14,6 +14,7 @@ use crate::http::extract::{IdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
+use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::Node;
 use crate::model::ownership::{ClusterName, NameKind};
@@ -38,7 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 /// The volume that a request names.
-struct VolumeTarget {
+pub(crate) struct VolumeTarget {
     catalog: VolumeCatalog,
     project: ProjectName,
     node: Node,
@@ -50,7 +51,7 @@ struct VolumeTarget {
 impl VolumeTarget {
     /// Refuses a volume that exists and is not the project's. With `resolve`, a name that the
     /// project does not have on the node may be that of a job file or Compose file.
-    async fn find(
+    pub(crate) async fn find(
         context: &Context,
         caller: &Caller,
         (mut name, project, node, process): (String, Option<String>, String, bool),
@@ -195,6 +196,81 @@ impl VolumeTarget {
             _ => format!("is not one of project {project}; submit a job that names it first"),
         };
         Err(Problem::conflict(format!("volume {name} {why}")))
+    }
+
+    /// Checks that it can be restored. The result has no copy of the state, since that can take hours.
+    pub(crate) fn into_restore(self, caller: &Caller) -> Result<VolumeRestore, Problem> {
+        let (name, replaced) = (self.volume.name.clone(), self.exists);
+        if !replaced {
+            self.check_new(caller)?;
+        }
+        self.check_changeable()?;
+        if !self.volume.job.is_empty() && self.inactive_status().is_some() {
+            let why =
+                format!("volume {name} is outdated there; restore it on the node of its service");
+            return Err(Problem::conflict(why));
+        }
+        if self.volume.has_driver || (!replaced && self.catalog.has_driver(&name)) {
+            return Err(Problem::conflict(format!(
+                "volume {name} has a driver or driver_opts, so that its contents can't be replaced; \
+                 unpack the file with tar where its data is"
+            )));
+        }
+        let (project, node) = (self.project.to_string(), self.node.name.to_string());
+        Ok(VolumeRestore {
+            reply: VolumeRestored {
+                name,
+                project,
+                node,
+                replaced,
+                warning: self.placement_warning(),
+            },
+            has_record: self.catalog.state.format() >= FOURTH && self.volume.job.is_empty(),
+            is_process: self.volume.process,
+            node: self.node,
+            project: self.project,
+        })
+    }
+}
+
+pub(crate) struct VolumeRestore {
+    pub(crate) reply: VolumeRestored,
+    pub(crate) has_record: bool,
+    pub(crate) is_process: bool,
+    pub(crate) node: Node,
+    project: ProjectName,
+}
+
+impl VolumeRestore {
+    /// Records the volume that the agent has written.
+    pub(crate) async fn record(
+        self,
+        context: &Context,
+        caller: &Caller,
+        from: Option<CopyBackup>,
+    ) -> Result<VolumeRestored, Problem> {
+        if !self.has_record {
+            return Ok(self.reply);
+        }
+        let (name, node) = (&self.reply.name, self.node.name.clone());
+        let record = async {
+            let listed = on_node(context, &self.node, name, false).await?;
+            let listed = listed.into_iter().find(|one| one.process == self.is_process);
+            let volume = found_volume(listed.ok_or_else(unexpected)?, self.project);
+            let change = match from {
+                Some(backup) => VolumeChange::RestoredFrom { node, volume, backup },
+                None => VolumeChange::Restored { node, volume },
+            };
+            context.propose(caller, None, change.into()).await
+        };
+        record.await.map_err(|problem| Problem {
+            detail: format!(
+                "volume {name} was written, but not recorded: {}; restore it again",
+                problem.detail
+            ),
+            ..problem
+        })?;
+        Ok(self.reply)
     }
 }
 
@@ -385,55 +461,13 @@ pub(crate) async fn restore_volume(
         true,
     )
     .await?;
-    let (name, replaced) = (target.volume.name.clone(), target.exists);
-    if !replaced {
-        target.check_new(&caller)?;
-    }
-    target.check_changeable()?;
-    if !target.volume.job.is_empty() && target.inactive_status().is_some() {
-        let why = format!("volume {name} is outdated there; restore it on the node of its service");
-        return Err(Problem::conflict(why).into());
-    }
-    if target.volume.has_driver || (!replaced && target.catalog.has_driver(&name)) {
-        return Err(Problem::conflict(format!(
-            "volume {name} has a driver or driver_opts, so that its contents can't be replaced; \
-             unpack the file with tar where its data is"
-        ))
-        .into());
-    }
-    let opened = open(&context, &target.node, target.request(VolumeAction::Restore)).await?;
+    let request = target.request(VolumeAction::Restore);
+    let restore = target.into_restore(&caller)?;
+    let opened = open(&context, &restore.node, request).await?;
     let (session, Frame::Opened(_)) = opened else { return Err(unexpected().into()) };
-    let (node, warning) = (target.node.name.to_string(), target.placement_warning());
-    let has_record = target.catalog.state.format() >= FOURTH && target.volume.job.is_empty();
-    let process = target.volume.process;
-    let on = target.node.clone();
-    // It has a copy of the state, and an upload can take hours.
-    drop(target);
-    if !query.dry_run {
-        files::upload(&context, session, body).await?;
+    if query.dry_run {
+        return Ok(Json(restore.reply));
     }
-    if has_record && !query.dry_run {
-        let record = async {
-            let listed = on_node(&context, &on, &name, false)
-                .await?
-                .into_iter()
-                .find(|one| one.process == process);
-            let volume = found_volume(listed.ok_or_else(unexpected)?, project.clone());
-            context
-                .propose(
-                    &caller,
-                    None,
-                    VolumeChange::Restored { node: on.name.clone(), volume }.into(),
-                )
-                .await
-        };
-        record.await.map_err(|problem| Problem {
-            detail: format!(
-                "volume {name} was written, but not recorded: {}; restore it again",
-                problem.detail
-            ),
-            ..problem
-        })?;
-    }
-    Ok(Json(VolumeRestored { name, project: project.to_string(), node, replaced, warning }))
+    files::upload(&context, session, body).await?;
+    Ok(Json(restore.record(&context, &caller, None).await?))
 }

@@ -237,7 +237,9 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
         Some(v1::session_request::Kind::OneOff(one_off)) => {
             custom_exec(one_off.command.as_ref().ok_or("the command is empty")?).map(|()| node)
         }
-        Some(v1::session_request::Kind::NetworkCheck(_)) => Ok(node),
+        Some(v1::session_request::Kind::NetworkCheck(_) | v1::session_request::Kind::Backup(_)) => {
+            Ok(node)
+        }
         Some(v1::session_request::Kind::Volume(volume)) => {
             if volume.name.is_empty() && volume.action() == v1::VolumeAction::List {
                 return Ok(node);
@@ -272,6 +274,7 @@ fn concerns_node(request: &v1::SessionRequest) -> bool {
         request.kind,
         Some(
             Kind::Find(_)
+                | Kind::Backup(_)
                 | Kind::NetworkCheck(_)
                 | Kind::OneOff(_)
                 | Kind::Transfer(_)

@@ -5,6 +5,7 @@
 //! `evaluator` decides when each runs.
 
 mod automation;
+mod backups;
 mod budgets;
 mod cluster;
 mod condition;
@@ -108,6 +109,13 @@ pub const RULES: &[BuiltinRule] = {
             0,
             State(jobs::failed_moves),
             "the move of a volume has failed, or makes no progress",
+        ),
+        warning("BackupFailed", 0, State(backups::failed), "the last run of a backup has failed"),
+        warning(
+            "BackupLate",
+            0,
+            State(backups::late),
+            "a backup has had no successful run since its time",
         ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),

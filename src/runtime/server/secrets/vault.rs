@@ -23,6 +23,7 @@ use crate::model::server::Server;
 use crate::net::MemberClient;
 use crate::rpc::v1::ExchangedKeys;
 use crate::rpc::v1::secrets_client::SecretsClient;
+use crate::state::backups::BackupAction;
 use crate::state::notifications::NotificationChange;
 use crate::state::pools::PoolChange;
 use crate::state::secrets::{Resealed, SecretChange};
@@ -325,7 +326,7 @@ impl Vault {
         Ok(WriteResult { version: number, changed: true })
     }
 
-    /// Reseals all secrets, receivers and pools with a new key; returns it, and the number of versions.
+    /// Reseals all that is sealed with a new key; returns it, and the number of versions.
     /// With `forget`, keys that no server has are dropped.
     ///
     /// # Errors
@@ -375,6 +376,12 @@ impl Vault {
             let Ok(plain) = keyring.open(&id.purpose(), &sealed.0) else { continue };
             let to = RawBytes(keyring.seal(&id.purpose(), &plain)?);
             self.consensus.propose(SourceAction::Reseal(sealed, to).on(id).into()).await?;
+        }
+        for plan in Vec::from_iter(view.state.backup_plans().all()) {
+            let Ok(plain) = keyring.open(&plan.id.purpose(), &plan.sealed.0) else { continue };
+            let to = RawBytes(keyring.seal(&plan.id.purpose(), &plain)?);
+            let command = BackupAction::Reseal(plan.sealed.clone(), to).on(&plan.id);
+            self.consensus.propose(command.into()).await?;
         }
         Ok((first.unwrap_or_default(), keys.len()))
     }

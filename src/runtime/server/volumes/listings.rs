@@ -199,7 +199,7 @@ impl VolumeListings {
     }
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     agents: &dyn SessionOpener,
     node: &NodeName,
     request: VolumeRequest,

@@ -8,7 +8,7 @@ mod moves;
 mod transfer;
 
 pub use self::inspection::{MoveInspection, inspect_move};
-pub(crate) use self::listings::VolumeListings;
 pub use self::listings::found_volume;
+pub(crate) use self::listings::{VolumeListings, list};
 pub(crate) use self::moves::VolumeMoves;
 pub use self::transfer::{MoveError, SessionOpener};

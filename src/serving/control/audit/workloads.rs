@@ -7,6 +7,7 @@ use crate::control::audit::details::{AuditDetails, flag, with};
 use crate::model::name::JobId;
 use crate::model::pool::PoolProvider;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
+use crate::state::backups::{BackupAction, BackupChange};
 use crate::state::budgets::{BudgetChange, BudgetPatch};
 use crate::state::checks::StepChange;
 use crate::state::frameworks::FrameworkChange;
@@ -46,10 +47,28 @@ impl AuditDetails for VolumeChange {
                 json!({ "node": node, "deadline": deadline.map(|it| it.to_string()), "move_volumes": true })
             }
             // Path and query say all, or no request proposes it.
-            Self::Listed(_) | Self::Restored { .. } | Self::Removed { .. } | Self::Move(_) => {
-                Value::Null
-            }
+            Self::Listed(_)
+            | Self::Restored { .. }
+            | Self::RestoredFrom { .. }
+            | Self::Removed { .. }
+            | Self::Move(_) => Value::Null,
         }
+    }
+}
+
+impl AuditDetails for BackupChange {
+    fn audit_details(&self) -> Value {
+        // Otherwise the path says all, or no request proposes it.
+        let BackupAction::Put { spec, .. } = &self.action else { return Value::Null };
+        json!({
+            "to": spec.target.to_string(),
+            "scope": spec.scope,
+            "volumes": spec.volumes,
+            "schedule": spec.schedule.describe(),
+            "keep": spec.retention.keep.to_string(),
+            "keep_last": spec.retention.keep_last,
+            "before": Vec::from_iter(spec.before.keys().map(ToString::to_string)),
+        })
     }
 }
 

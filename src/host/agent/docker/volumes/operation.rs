@@ -39,7 +39,7 @@ impl VolumeOperation {
         &self.docker.engine
     }
 
-    pub(super) async fn inspect(&self) -> Result<Option<Value>, RuntimeError> {
+    pub(crate) async fn inspect(&self) -> Result<Option<Value>, RuntimeError> {
         match self.engine().get(&format!("/volumes/{}", self.name)).await {
             Err(RuntimeError::NotFound(_)) => Ok(None),
             found => Ok(Some(self.docker.anonymous.with_labels(found?).await)),

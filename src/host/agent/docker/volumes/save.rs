@@ -1,22 +1,16 @@
 //! Saves a volume, while the containers that use it are paused.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Read, Write};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use tokio::sync::mpsc;
 
-use super::VolumeOperation;
-use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE, error};
+use super::{ContainerPause, VolumeOperation};
 use crate::agent::docker::files;
-use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, is_paused, name_of};
-use crate::agent::locks::{self, LockKey};
-use crate::agent::probe::Suspension;
 use crate::agent::runtime::{ExecOutput, RuntimeError};
 use crate::archive::volume::{self, DIRECTORY, VolumeOrigin};
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX, VOLUME_STALL_MS};
-use crate::model::name::AllocId;
 
 impl VolumeOperation {
     /// Sends the file to `output`; ends early when its receiver is dropped.
@@ -25,91 +19,25 @@ impl VolumeOperation {
         live: bool,
         output: mpsc::Sender<Bytes>,
     ) -> Result<(), RuntimeError> {
-        let (mut guards, mut suspensions, mut paused) = (Vec::new(), Vec::new(), Vec::new());
-        if !live {
-            guards = self.lock().await?;
-            for (id, alloc) in self.running().await? {
-                // Another of its volumes may be being saved.
-                guards.push(locks::exclusive(LockKey::Container(id.clone())).await);
-                if !is_paused(self.engine(), &id).await? {
-                    suspensions.extend(alloc.map(Suspension::begin));
-                    paused.push(id);
-                }
-            }
-        }
-        // The engine would create an empty one.
-        if self.inspect().await?.is_none() {
-            return Err(RuntimeError::NotFound(format!("volume {} not found", self.name)));
-        }
-        let container = self
-            .mount(Some(&self.name), CleanupActions { paused, ..CleanupActions::default() })
-            .await?;
-        let last = self.pause_and_copy(&container, &output).await;
-        let removed = container.remove(self.engine()).await;
-        drop((suspensions, guards));
+        let guards = if live { Vec::new() } else { self.lock().await? };
+        let mut pause = ContainerPause::prepare(std::slice::from_ref(self), !live).await?;
+        let copy = async {
+            pause.begin().await?;
+            let last = tokio::select! {
+                last = self.copy(&pause.container.name, &output) => last?,
+                () = output.closed() => return Err(RuntimeError::Cancelled),
+            };
+            pause.verify().await.map(|()| last)
+        };
+        let last = copy.await;
+        let ended = pause.end().await;
+        drop(guards);
         // Only now is the file complete.
-        let last = last.and_then(|last| removed.map(|()| last))?;
+        let last = last.and_then(|last| ended.map(|()| last))?;
         output.send(last).await.map_err(|_| RuntimeError::Cancelled)
     }
 
-    /// The running containers that mount it, with their allocations.
-    async fn running(&self) -> Result<BTreeMap<String, Option<AllocId>>, RuntimeError> {
-        let mut running = BTreeMap::new();
-        for container in self.containers(false).await? {
-            let label = |key: &str| Some(container.labels.as_ref()?.get(key)?.as_str());
-            let is_own = label(LABEL_CLUSTER) == Some(&self.owner.cluster_label())
-                && label(LABEL_NODE) == Some(self.owner.node.as_str());
-            let alloc = match self.task_of(&container) {
-                Some(task) => Some(task.key.alloc),
-                None if is_own => label(LABEL_ALLOC).and_then(|id| id.parse().ok()),
-                None => {
-                    return Err(RuntimeError::Refused(format!(
-                        "volume {} is in use by container {}, which the agent of {} does not manage; \
-                         stop that, or save without a pause: --live",
-                        self.name,
-                        name_of(&container),
-                        self.owner.node
-                    )));
-                }
-            };
-            running.extend(container.id.map(|id| (id, alloc)));
-        }
-        Ok(running)
-    }
-
     /// Sends all but the last chunk, which it returns.
-    async fn pause_and_copy(
-        &self,
-        container: &TemporaryContainer,
-        output: &mpsc::Sender<Bytes>,
-    ) -> Result<Bytes, RuntimeError> {
-        let mut paused = Vec::new();
-        for id in &container.cleanup.paused {
-            match self.engine().pause_container(id).await {
-                Ok(()) => paused.push(id),
-                // It has exited meanwhile.
-                Err(_) if !self.running().await?.contains_key(id) => {}
-                Err(failed) => {
-                    return Err(RuntimeError::Failed(format!(
-                        "can't pause a container: {}; stop its job, or save without a pause: --live",
-                        error(failed)
-                    )));
-                }
-            }
-        }
-        let last = tokio::select! {
-            last = self.copy(&container.name, output) => last?,
-            () = output.closed() => return Err(RuntimeError::Cancelled),
-        };
-        for id in paused {
-            if !is_paused(self.engine(), id).await? {
-                let why = "a container was stopped or unpaused during the save; try again";
-                return Err(RuntimeError::Failed(why.to_owned()));
-            }
-        }
-        Ok(last)
-    }
-
     async fn copy(&self, from: &str, output: &mpsc::Sender<Bytes>) -> Result<Bytes, RuntimeError> {
         let (tar, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
         let (sink, mut compressed) = mpsc::channel(1);

@@ -243,7 +243,7 @@ pub(super) fn old_snapshot(input: &RuleInput) -> Vec<Condition> {
     };
     vec![Condition::default().describe(
         &summary,
-        "Save one now, and check the timer that should: orch help backup",
+        "Save one now, and check the backup that should: orch help backup",
         "orch snapshot save cluster.snapshot",
     )]
 }

@@ -2,10 +2,12 @@
 
 use super::super::cluster::expiring_hosts;
 use super::*;
+use crate::model::backup::{BackupId, BackupReport, BackupSpec};
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::model::source::SourceId;
+use crate::state::backups::BackupAction;
 use crate::state::certificates::CertificateChange;
 use crate::state::sources::{SourceAction, SyncFence, SyncStep};
 use crate::state::znodes::ZkImportStep;
@@ -139,5 +141,38 @@ fn a_snapshot_is_due_each_day_once_there_are_jobs() {
     let (from, to) = (s.now, s.now + Millis::from_secs(9 * DAY));
     s.apply(Command::SetTime { from, to });
     s.now = to;
+    s.all_quiet();
+}
+
+#[test]
+fn a_backup_is_late_or_has_failed_until_a_run_succeeds() {
+    let mut s = Scenario::new(&["n1"]);
+    let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
+    let end = |s: &mut Scenario, errors: Vec<String>| {
+        let (run, report) = (plan(s).runs[0].id, BackupReport { errors, ..Default::default() });
+        s.apply(BackupAction::Report { run, report, saved: Vec::new(), has_ended: true }.on(&id));
+    };
+    let (spec, sealed) = (BackupSpec::example().into(), RawBytes(Vec::new()));
+    s.apply(BackupAction::Put { spec, sealed, start: true }.on(&id));
+    s.all_quiet();
+    for expected in [1, 2, 0] {
+        end(&mut s, vec!["full".into()]);
+        assert!(s.fires("BackupFailed").annotations["summary"].ends_with("full"));
+        let ((_, retry), after) = (plan(&s).next_run().unwrap(), Some(plan(&s).runs[0].id));
+        assert_eq!(retry, expected);
+        s.apply(BackupAction::Due { after, retry }.on(&id));
+    }
+    end(&mut s, Vec::new());
+    s.apply(BackupAction::Run.on(&id));
+    s.all_quiet();
+    s.wait(DAY + 3601);
+    s.fires("BackupLate");
+    // The result of a cancelled run counts for nothing.
+    s.apply(BackupAction::Cancel.on(&id));
+    end(&mut s, Vec::new());
+    assert_eq!(s.conditions("BackupLate").len(), 1);
+    s.apply(BackupAction::Run.on(&id));
+    end(&mut s, Vec::new());
     s.all_quiet();
 }

@@ -1,0 +1,190 @@
+//! Backups: what is saved to which restic repository and when, and how the last runs have ended.
+
+mod snapshots;
+mod target;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::snapshots::{BackupItem, BackupItemKind, BackupRetention, BackupSnapshot};
+pub use self::target::{BackupTarget, S3Location};
+use super::access::KeyId;
+use super::certificate::RawBytes;
+use super::name::{BackupName, JobId, ProjectName};
+use super::schedule::{Recurrence, Schedule};
+use super::time::{Millis, Timestamp};
+use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RETRY_MS};
+
+/// A run may end this long after its time, or twice as long as the last one took.
+const LATE_AFTER: Millis = Millis::from_secs(3600);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BackupId {
+    pub project: ProjectName,
+    pub name: BackupName,
+}
+
+impl BackupId {
+    /// What its credentials are sealed for.
+    pub fn purpose(&self) -> String {
+        format!("backup {self}")
+    }
+
+    /// The command with a verb of `orch backup`.
+    pub fn command(&self, verb: &str) -> String {
+        let Self { project, name } = self;
+        let flag = (*project != ProjectName::default()).then(|| format!(" -p {project}"));
+        format!("orch backup {verb} {name}{}", flag.unwrap_or_default())
+    }
+}
+
+impl fmt::Display for BackupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.project, self.name)
+    }
+}
+
+/// What a backup saves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupScope {
+    /// The volumes of its project.
+    Project,
+    AllProjects,
+    /// The state and the keyring.
+    Cluster,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSpec {
+    pub scope: BackupScope,
+    /// By their names in the engine; empty: all that are not disposable.
+    pub volumes: BTreeSet<String>,
+    pub target: BackupTarget,
+    pub schedule: Schedule,
+    pub retention: BackupRetention,
+    /// Shell commands for the replicas of jobs.
+    pub before: BTreeMap<JobId, String>,
+    /// None: volumes are read while they are in use.
+    pub max_pause: Option<Millis>,
+    pub timeout: Millis,
+}
+
+impl BackupSpec {
+    /// A daily backup of a project, for tests of all packages.
+    pub fn example() -> Self {
+        let day = Millis::from_secs(24 * 3600);
+        Self {
+            scope: BackupScope::Project,
+            volumes: BTreeSet::new(),
+            target: "n1:/srv/backup".parse().expect("a valid target"),
+            schedule: Schedule::new(Recurrence::Every { period: day, from: Timestamp(0) }),
+            retention: BackupRetention { keep: day, keep_last: 1 },
+            before: BTreeMap::new(),
+            max_pause: None,
+            timeout: day,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPlan {
+    pub id: BackupId,
+    pub spec: BackupSpec,
+    /// The repository's key and the target's credentials. The password is not kept.
+    pub sealed: RawBytes,
+    /// When it got its target and its volumes.
+    pub created_at: Timestamp,
+    /// It comes from a snapshot, or has found earlier ones of its name: another cluster may still write to its target.
+    pub is_paused: bool,
+    /// Newest first.
+    pub runs: Vec<BackupRun>,
+    /// The start and the duration of the last run without an error.
+    pub last_success: Option<(Timestamp, Millis)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRun {
+    /// The index of the log entry that began it.
+    pub id: u64,
+    /// How many failed runs it follows since the last time of the schedule.
+    pub retry: u32,
+    pub started_at: Timestamp,
+    pub ended_at: Option<Timestamp>,
+    pub report: BackupReport,
+}
+
+/// What a run has done so far.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupReport {
+    /// Copies of volumes, or 1 for the cluster.
+    pub saved: u64,
+    pub bytes: u64,
+    pub uploaded_bytes: u64,
+    pub longest_pause: Millis,
+    /// With any, the run has failed.
+    pub errors: Vec<String>,
+    pub warning: Option<String>,
+}
+
+/// The last backup of a volume's copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyBackup {
+    pub backup: BackupId,
+    /// See [`BackupItem::series`].
+    pub series: String,
+    pub at: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum BackupEvent {
+    Written,
+    Removed,
+    Started,
+    Succeeded,
+    Failed,
+}
+
+impl BackupPlan {
+    pub fn sealed_by(&self) -> KeyId {
+        self.sealed.0.first_chunk().copied().unwrap_or_default()
+    }
+
+    pub fn running(&self) -> Option<&BackupRun> {
+        self.runs.first().filter(|run| run.ended_at.is_none())
+    }
+
+    /// The first error of the last run that has ended.
+    pub fn failure(&self) -> Option<&String> {
+        self.runs.iter().find(|run| run.ended_at.is_some())?.report.errors.first()
+    }
+
+    /// The time of its next run, and which retry that is. One run makes up for all missed times.
+    pub fn next_run(&self) -> Option<(Timestamp, u32)> {
+        if self.is_paused || self.running().is_some() {
+            return None;
+        }
+        let last = self.runs.first();
+        let ended = last.and_then(|run| run.ended_at).unwrap_or(self.created_at);
+        let failed = last.filter(|run| self.failure().is_some() && run.retry < BACKUP_RETRIES_MAX);
+        let retry = failed.map(|run| (ended + Millis(BACKUP_RETRY_MS), run.retry + 1));
+        self.spec.schedule.next(ended).map(|at| (at, 0)).into_iter().chain(retry).min()
+    }
+
+    /// The first time of its schedule that has had no successful run, if that is long past.
+    pub fn late_since(&self, now: Timestamp) -> Option<Timestamp> {
+        let (started, took) = self.last_success.unwrap_or((self.created_at, Millis(0)));
+        let due = self.spec.schedule.next(started + took)?;
+        (now.since(due) > LATE_AFTER.max(Millis(took.0.saturating_mul(2)))).then_some(due)
+    }
+
+    /// Whether its users may see and restore an item; others may share its repository.
+    pub fn includes(&self, item: &BackupItem) -> bool {
+        match (self.spec.scope, item.kind == BackupItemKind::Cluster) {
+            (BackupScope::Project, false) => item.project == self.id.project,
+            (scope, is_cluster) => (scope == BackupScope::Cluster) == is_cluster,
+        }
+    }
+}

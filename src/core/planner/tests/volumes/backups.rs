@@ -1,0 +1,69 @@
+//! What backups save, and which replica gets a restored copy.
+
+use super::*;
+use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
+use crate::model::certificate::RawBytes;
+use crate::state::backups::{BackupAction, BackupSource, consistency_groups};
+
+fn nightly() -> BackupId {
+    BackupId { project: Default::default(), name: "nightly".parse().unwrap() }
+}
+
+fn sources(site: &mut Site, id: &BackupId) -> Vec<BackupSource> {
+    let (spec, sealed) = (BackupSpec::example().into(), RawBytes(Vec::new()));
+    site.cluster.apply(BackupAction::Put { spec, sealed, start: true }.on(id));
+    let state = &site.cluster.state;
+    state.backup_sources(state.backup_plans().get(id).unwrap())
+}
+
+#[test]
+fn a_project_saves_neither_caches_nor_the_volumes_of_others() {
+    let mut site = Site::with_db();
+    assert_eq!(sources(&mut site, &nightly()).len(), 1);
+    let other = BackupId { project: "other".parse().unwrap(), ..nightly() };
+    assert!(sources(&mut site, &other).is_empty());
+    site.run(near("n0", "db", "disposable: true", "replicas: 1"));
+    assert!(sources(&mut site, &nightly()).is_empty());
+}
+
+#[test]
+fn each_replica_gets_its_own_data_back() {
+    for index in 0..2 {
+        let mut site = Site::new(FOURTH);
+        assert_eq!(site.run(near("n0", "db", "per_replica: true", "replicas: 2")), ["n0", "n0"]);
+        let groups = consistency_groups(sources(&mut site, &nightly()));
+        let [saved] = &groups[index][..] else { panic!("replicas are paused one by one") };
+        site.reinstall("n0");
+        site.settle();
+        site.make(&on("n1"));
+        let series = saved.record.series().unwrap().to_owned();
+        let backup = CopyBackup { backup: nightly(), series, at: Timestamp(1) };
+        let (volume, node) = (site.found(&on("n1")), on("n1").node);
+        site.cluster.apply(VolumeChange::RestoredFrom { node, volume, backup }.into());
+        site.settle();
+        assert_eq!(site.nodes("db"), ["n1"]);
+        let restored = sources(&mut site, &nightly()).pop().unwrap();
+        assert_eq!(
+            (&restored.writers, restored.record.series()),
+            (&saved.writers, saved.record.series())
+        );
+    }
+}
+
+#[test]
+fn only_backups_that_come_from_a_snapshot_are_paused() {
+    let mut site = Site::with_db();
+    let without = site.cluster.state.clone();
+    sources(&mut site, &nightly());
+    let with = &site.cluster.state;
+    for (now, saved, is_paused) in
+        [(with, with, false), (with, &without, false), (&without, with, true)]
+    {
+        let after = now.after_restore(saved, &Default::default(), site.cluster.now).unwrap();
+        let plan = after.backup_plans().get(&nightly()).unwrap();
+        assert_eq!(
+            (plan.is_paused, plan.running().is_none(), plan.next_run()),
+            (is_paused, is_paused, None)
+        );
+    }
+}

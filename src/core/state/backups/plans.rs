@@ -1,0 +1,286 @@
+//! The table of backups with their runs, and its command.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RUNS_KEPT, PROJECT_BACKUPS_MAX};
+use crate::model::access::KeyId;
+use crate::model::backup::{
+    BackupEvent, BackupId, BackupPlan, BackupReport, BackupRun, BackupScope, BackupSpec, CopyBackup,
+};
+use crate::model::certificate::RawBytes;
+use crate::model::name::{BackupName, ProjectName};
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::work;
+use crate::state::format::FOURTH;
+use crate::state::projects::format_list;
+use crate::state::table::{Change, Table};
+use crate::state::volumes::CopyId;
+use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupChange {
+    pub id: BackupId,
+    pub action: BackupAction,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupAction {
+    /// With another target or other volumes, earlier runs no longer count; with `start`, one begins.
+    Put {
+        spec: Box<BackupSpec>,
+        sealed: RawBytes,
+        start: bool,
+    },
+    Remove,
+    /// An operator begins a run, which also ends a pause.
+    Run,
+    /// The schedule begins a run, if `after` is still the last one.
+    Due {
+        after: Option<u64>,
+        retry: u32,
+    },
+    Cancel,
+    Report {
+        run: u64,
+        report: BackupReport,
+        saved: Vec<SavedCopy>,
+        has_ended: bool,
+    },
+    /// Replaces the first ciphertext with the second.
+    Reseal(RawBytes, RawBytes),
+}
+
+/// A copy of a volume that is in the repository now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedCopy {
+    pub volume: VolumeId,
+    pub copy: CopyId,
+    pub identity: VolumeIdentity,
+    pub backup: CopyBackup,
+}
+
+impl BackupAction {
+    pub fn on(self, id: &BackupId) -> Command {
+        Command::ChangeBackup(Box::new(BackupChange { id: id.clone(), action: self }))
+    }
+}
+
+impl Change for BackupChange {
+    fn name(&self) -> &'static str {
+        "change_backup"
+    }
+
+    fn format(&self) -> u32 {
+        FOURTH
+    }
+
+    fn base_work(&self, state: &State) -> u64 {
+        let saved = match &self.action {
+            BackupAction::Report { saved, .. } => &saved[..],
+            _ => &[],
+        };
+        let copies = saved.iter().filter_map(|one| state.volumes.get(&one.volume));
+        let copies: usize = copies.map(|volume| volume.copies.len() + volume.users.len()).sum();
+        let plan = state.backup_plans.get(&self.id).map_or(0, work::of);
+        work::of(self) + plan + cost::ALLOCATION + copies as u64 * cost::LOOKUP
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        let id = &self.id;
+        let known = context.state.backup_plans.get(id).map(|plan| (**plan).clone());
+        let mut plan = match &self.action {
+            BackupAction::Put { spec, sealed, start } => {
+                context.put_backup(id, known, (spec, sealed), *start)?
+            }
+            _ => known.ok_or_else(|| Rejected::not_found("backup", id))?,
+        };
+        let running = plan.running().map(|run| run.id);
+        let conflict =
+            |why| Err(Rejected::new(RejectedCode::Conflict, format!("backup {id} {why}")));
+        match &self.action {
+            BackupAction::Remove => {
+                context.state.backup_plans.remove(id);
+                context.emit_backup(id, BackupEvent::Removed, "");
+                return Ok(Reply::Done);
+            }
+            BackupAction::Run if running.is_some() => return conflict("is running; wait for it"),
+            BackupAction::Run => context.start_backup(&mut plan, 0),
+            BackupAction::Due { after, retry } => {
+                let last = plan.runs.first().map(|run| run.id);
+                if !plan.is_paused && running.is_none() && last == *after {
+                    context.start_backup(&mut plan, *retry);
+                }
+            }
+            BackupAction::Cancel if running.is_none() => return conflict("is not running"),
+            BackupAction::Cancel => {
+                plan.runs[0].report.errors.insert(0, "cancelled".to_owned());
+                plan.runs[0].retry = BACKUP_RETRIES_MAX;
+                context.end_backup(&mut plan);
+            }
+            BackupAction::Report { run, report, saved, has_ended } if running == Some(*run) => {
+                saved.iter().for_each(|one| context.state.volumes.record_backup(one));
+                plan.runs[0].report = report.clone();
+                if *has_ended {
+                    context.end_backup(&mut plan);
+                }
+            }
+            BackupAction::Reseal(from, to) if plan.sealed == *from => plan.sealed = to.clone(),
+            BackupAction::Put { .. } | BackupAction::Report { .. } | BackupAction::Reseal(..) => {}
+        }
+        let run = plan.running().map(|run| run.id).filter(|run| *run == context.stamp.index);
+        context.state.backup_plans.put_row(Arc::new(plan));
+        Ok(Reply::Backup { run })
+    }
+}
+
+impl ApplyContext<'_> {
+    fn emit_backup(&mut self, id: &BackupId, change: BackupEvent, message: &str) {
+        self.emit(Event::BackupChanged { backup: id.clone(), change, message: message.to_owned() });
+    }
+
+    fn put_backup(
+        &mut self,
+        id: &BackupId,
+        known: Option<BackupPlan>,
+        (spec, sealed): (&BackupSpec, &RawBytes),
+        start: bool,
+    ) -> Result<BackupPlan, Rejected> {
+        self.state.check_backup(id, spec)?;
+        self.state.ensure_project(&id.project, self.stamp.at);
+        self.emit_backup(id, BackupEvent::Written, "");
+        let (spec, sealed) = (spec.clone(), sealed.clone());
+        let is_same =
+            |it: &BackupSpec| it.target.is_same(&spec.target) && it.volumes == spec.volumes;
+        if let Some(known) = known.filter(|known| is_same(&known.spec)) {
+            return Ok(BackupPlan { spec, sealed, ..known });
+        }
+        let mut plan = BackupPlan {
+            id: id.clone(),
+            spec,
+            sealed,
+            created_at: self.stamp.at,
+            is_paused: !start,
+            runs: Vec::new(),
+            last_success: None,
+        };
+        if start {
+            self.start_backup(&mut plan, 0);
+        }
+        Ok(plan)
+    }
+
+    fn start_backup(&mut self, plan: &mut BackupPlan, retry: u32) {
+        let (id, started_at, report) = (self.stamp.index, self.stamp.at, BackupReport::default());
+        plan.runs.insert(0, BackupRun { id, retry, started_at, ended_at: None, report });
+        plan.runs.truncate(BACKUP_RUNS_KEPT);
+        plan.is_paused = false;
+        self.emit_backup(&plan.id, BackupEvent::Started, "");
+    }
+
+    fn end_backup(&mut self, plan: &mut BackupPlan) {
+        let Some(run) = plan.runs.first_mut() else { return };
+        run.ended_at = Some(self.stamp.at);
+        if let Some(error) = run.report.errors.first() {
+            return self.emit_backup(&plan.id, BackupEvent::Failed, error);
+        }
+        plan.last_success = Some((run.started_at, self.stamp.at.since(run.started_at)));
+        if plan.spec.scope == BackupScope::Cluster {
+            self.record_backup();
+        }
+        self.emit_backup(&plan.id, BackupEvent::Succeeded, "");
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct BackupPlanTable(OrdMap<ProjectName, OrdMap<BackupName, Arc<BackupPlan>>>);
+
+impl BackupPlanTable {
+    pub fn get(&self, id: &BackupId) -> Option<&Arc<BackupPlan>> {
+        self.0.get(&id.project)?.get(&id.name)
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Arc<BackupPlan>> {
+        self.0.values().flat_map(OrdMap::values)
+    }
+
+    fn of(&self, project: &ProjectName) -> impl Iterator<Item = &BackupName> {
+        self.0.get(project).into_iter().flat_map(OrdMap::keys)
+    }
+
+    fn remove(&mut self, id: &BackupId) {
+        self.0.entry(id.project.clone()).or_default().remove(&id.name);
+    }
+
+    fn change_each(&mut self, change: &dyn Fn(&mut BackupPlan)) {
+        for mut plan in self.clone().rows() {
+            change(Arc::make_mut(&mut plan));
+            self.put_row(plan);
+        }
+    }
+}
+
+impl Table for BackupPlanTable {
+    type Row = Arc<BackupPlan>;
+
+    fn rows(&self) -> impl Iterator<Item = Self::Row> {
+        self.all().cloned()
+    }
+
+    fn put_row(&mut self, plan: Self::Row) {
+        self.0.entry(plan.id.project.clone()).or_default().insert(plan.id.name.clone(), plan);
+    }
+
+    fn shift_times(&mut self, by: i64) {
+        self.change_each(&|plan| {
+            let runs = plan.runs.iter_mut();
+            let runs = runs.flat_map(|run| run.ended_at.iter_mut().chain([&mut run.started_at]));
+            let last = plan.last_success.as_mut().map(|(at, _)| at);
+            runs.chain(last).chain([&mut plan.created_at]).for_each(|at| *at = at.shifted(by));
+        });
+    }
+
+    fn needed_keys(&self) -> Vec<KeyId> {
+        self.all().map(|plan| plan.sealed_by()).collect()
+    }
+
+    /// Current backups stay. Others are paused, so that a trial does not write to their targets.
+    fn merge_current(&mut self, now: &State, _: bool) {
+        self.change_each(&|plan| {
+            plan.is_paused = true;
+            plan.runs.retain(|run| run.ended_at.is_some());
+        });
+        now.backup_plans.rows().for_each(|plan| self.put_row(plan));
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        format_list(("backup", "backups"), self.of(project))
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        self.0.remove(project);
+    }
+}
+
+impl State {
+    pub fn backup_plans(&self) -> &BackupPlanTable {
+        &self.backup_plans
+    }
+
+    /// Whether a backup can be put; also asked before its repository is created.
+    pub fn check_backup(&self, id: &BackupId, spec: &BackupSpec) -> Result<(), Rejected> {
+        let (project, known) = (&id.project, self.backup_plans.get(id));
+        self.check_writable(project)?;
+        if known.is_none() && self.backup_plans.of(project).count() >= PROJECT_BACKUPS_MAX {
+            let message = format!("project {project} has {PROJECT_BACKUPS_MAX} backups, the limit");
+            return Err(Rejected::new(RejectedCode::TooLarge, message));
+        }
+        if known.is_some_and(|known| known.spec.scope != spec.scope) {
+            let message = format!("backup {id} saves something else; use another name");
+            return Err(Rejected::new(RejectedCode::Conflict, message));
+        }
+        Ok(())
+    }
+}

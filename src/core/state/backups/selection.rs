@@ -1,0 +1,106 @@
+//! Which copies of volumes a backup saves, and which of them at the same moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::backup::{BackupPlan, BackupScope};
+use crate::model::name::{JobId, ProjectName};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::model::project::ISOLATED_VOLUME;
+use crate::model::volume::VolumeId;
+use crate::state::State;
+use crate::state::volumes::{CopyId, CopyStatus, Volume, VolumeCopy};
+
+#[derive(Debug, Clone)]
+pub struct BackupSource {
+    pub volume: VolumeId,
+    pub copy: CopyId,
+    pub record: VolumeCopy,
+    pub project: ProjectName,
+    /// The replicas that write to it.
+    pub writers: BTreeSet<(JobId, u32)>,
+}
+
+impl BackupSource {
+    /// Its name on its node.
+    pub fn name(&self) -> String {
+        self.volume.copy_name(self.copy.number)
+    }
+}
+
+impl State {
+    /// None: its project was deleted, or it was restored under a name that no job has.
+    fn volume_owner(&self, id: &VolumeId, volume: &Volume) -> Option<ProjectName> {
+        match id.name.strip_prefix(ISOLATED_VOLUME).and_then(|rest| rest.split_once('.')) {
+            Some((project, _)) => project.parse().ok(),
+            None if self.ownership().is_active() => {
+                let claim = self.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
+                claim.map(|claim| claim.owner.clone())
+            }
+            None => Some(volume.project.clone()),
+        }
+    }
+
+    /// The series of this cluster and of its copies.
+    pub fn current_series(&self) -> BTreeSet<String> {
+        let copies = self.volumes.all().flat_map(|(_, volume)| volume.copies.values());
+        let series = copies.filter_map(VolumeCopy::series).map(str::to_owned);
+        series.chain([self.cluster_series()]).collect()
+    }
+
+    pub fn cluster_series(&self) -> String {
+        format!("{:016x}", self.cluster_id)
+    }
+
+    /// The copies that a backup has to save, also those that are gone.
+    pub fn backup_sources(&self, plan: &BackupPlan) -> Vec<BackupSource> {
+        let (named, previews, mut all) = (&plan.spec.volumes, self.preview_parents(), Vec::new());
+        for (id, volume) in self.volumes.all() {
+            let owner = self.volume_owner(id, volume);
+            let is_in_scope = match plan.spec.scope {
+                BackupScope::Project => owner.as_ref() == Some(&plan.id.project),
+                BackupScope::AllProjects => !previews.contains_key(&owner.as_ref()),
+                BackupScope::Cluster => break,
+            };
+            let copies = volume.copies.iter().filter(|(copy, record)| {
+                is_in_scope
+                    && (record.status != CopyStatus::New || volume.is_assigned(copy))
+                    && if named.is_empty() {
+                        !record.is_disposable
+                    } else {
+                        named.contains(&id.name)
+                    }
+            });
+            let mut writers = BTreeMap::<_, BTreeSet<_>>::new();
+            for (job, user) in volume.users.iter().filter(|(_, user)| is_in_scope && user.writes) {
+                for (index, copy) in &user.replicas {
+                    writers.entry(copy).or_default().insert((job.clone(), *index));
+                }
+            }
+            all.extend(copies.map(|(copy, record)| BackupSource {
+                volume: id.clone(),
+                copy: copy.clone(),
+                record: record.clone(),
+                project: owner.clone().unwrap_or_else(|| volume.project.clone()),
+                writers: writers.remove(copy).unwrap_or_default(),
+            }));
+        }
+        all
+    }
+}
+
+/// Groups the copies that have a writer in common, such as a database's data and its log.
+pub fn consistency_groups(sources: Vec<BackupSource>) -> Vec<Vec<BackupSource>> {
+    let mut by_node = BTreeMap::<_, Vec<Vec<BackupSource>>>::new();
+    for source in sources {
+        let groups =
+            by_node.entry((source.copy.node.clone(), source.volume.is_process)).or_default();
+        let joined = groups.extract_if(.., |group| {
+            group.iter().any(|it| !it.writers.is_disjoint(&source.writers))
+        });
+        let mut group = Vec::from_iter(joined.flatten());
+        group.push(source);
+        group.sort_by_cached_key(BackupSource::name);
+        groups.push(group);
+    }
+    by_node.into_values().flatten().collect()
+}

@@ -1,0 +1,86 @@
+//! The copies that a backup uploads, in `backups` of the data directory while it runs.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use futures::future::join_all;
+use orch_copier::{LocalCopy, measure, usable_bytes};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use crate::agent::process::remove_tree;
+use crate::agent::runtime::RuntimeError;
+use crate::agent::sandbox::create_dir;
+use crate::agent::volume_store::blocking;
+use crate::model::resources::ByteSize;
+
+const DIRECTORY: &str = "backups";
+const PREFIX: &str = "local-copy-";
+
+/// Removes those of an agent that was killed.
+pub(crate) fn remove_leftovers(data_dir: &Path) {
+    let entries = fs::read_dir(data_dir.join(DIRECTORY)).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
+        tokio::spawn(remove(entry.path()));
+    }
+}
+
+pub(super) async fn remove(path: PathBuf) {
+    let removed = blocking(move || if path.exists() { remove_tree(&path) } else { Ok(()) });
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "can't remove the temporary files of a backup");
+    }
+}
+
+pub(super) fn new_path(data_dir: &Path) -> PathBuf {
+    data_dir.join(DIRECTORY).join(format!("{PREFIX}{:016x}", crate::clock::random()))
+}
+
+/// Adds the remedy.
+fn explained(top: &Path, error: io::Error) -> io::Error {
+    let place = top.parent().unwrap_or(top).display();
+    let remedy = match error.kind() {
+        io::ErrorKind::StorageFull => {
+            "; free some, mount a disk there, or save without a copy: --live"
+        }
+        io::ErrorKind::PermissionDenied => "; run the agent as root",
+        _ => "",
+    };
+    io::Error::other(format!("can't copy it to {place}: {error}{remedy}"))
+}
+
+/// Creates an empty directory for each source, if they all fit. Blocks.
+pub(super) fn prepare(top: &Path, sources: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
+    let create = || {
+        top.parent().into_iter().chain([top]).try_for_each(|path| create_dir(path, 0o700))?;
+        let needed = sources.iter().map(|path| Ok(measure(path)?.bytes)).sum::<io::Result<_>>()?;
+        let free = usable_bytes(&File::open(top)?)?;
+        if needed >= free {
+            let (needed, free) = (ByteSize(needed), ByteSize(free));
+            let why =
+                format!("not enough free disk space (it needs {needed}, and can have {free})");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+        }
+        let paths = (0..sources.len()).map(|number| top.join(number.to_string()));
+        paths.map(|path| fs::create_dir(&path).map(|()| path)).collect()
+    };
+    create().map_err(|error| explained(top, error))
+}
+
+/// A pass of each copy. With `last`, that is closed when all sources have been read.
+pub(super) async fn pass(
+    top: &Path,
+    copies: Vec<LocalCopy>,
+    last: Option<mpsc::Sender<()>>,
+    cancel: &CancellationToken,
+) -> Result<Vec<LocalCopy>, RuntimeError> {
+    let passes = Vec::from_iter(copies.into_iter().map(move |mut copy| {
+        let (top, last, cancel) = (top.to_owned(), last.clone(), cancel.clone());
+        blocking(move || {
+            let done = copy.pass(last, &|| cancel.is_cancelled());
+            done.map(|()| copy).map_err(|error| explained(&top, error))
+        })
+    }));
+    join_all(passes).await.into_iter().collect()
+}

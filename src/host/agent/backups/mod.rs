@@ -1,0 +1,117 @@
+//! Sessions that run the backup worker (`rpc/backup`): to `save` volumes from a `local_copy`, to
+//! `restore` one, or for a repository in a directory of this node.
+
+mod local_copy;
+mod restore;
+mod save;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tonic::Streaming;
+
+pub(crate) use self::local_copy::remove_leftovers;
+use super::docker::VolumeOperation;
+use super::engine_access::EngineAccess;
+use super::sessions::{AgentSession, SessionFailure, disconnected};
+use super::volume_store::blocking;
+use super::volumes::checked_path;
+use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX};
+use crate::rpc;
+use crate::rpc::backup::{
+    AgentBackupJob, RepositoryLocation, VolumeStep, WorkerJob, WorkerReply, run_worker,
+};
+use crate::rpc::v1::SessionFrame;
+use crate::rpc::v1::session_frame::Frame;
+
+/// A worker that has not begun. Both channels are closed when its session ends.
+struct PendingWorker {
+    job: WorkerJob,
+    input: mpsc::Receiver<Bytes>,
+    output: mpsc::Sender<Bytes>,
+}
+
+impl PendingWorker {
+    async fn run(self) -> Result<WorkerReply, SessionFailure> {
+        run_worker(self.job, self.input, self.output).await.map_err(failed)
+    }
+}
+
+fn failed(why: impl ToString) -> SessionFailure {
+    SessionFailure("failed", why.to_string())
+}
+
+/// A repository is a host path like that of a job. It may not exist yet. Blocks.
+fn check_directory(path: &Path, roots: &[PathBuf]) -> io::Result<()> {
+    let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok());
+    let checked = checked_path(&existing.unwrap_or(path).to_string_lossy(), roots, None);
+    checked.map(drop).map_err(|_| {
+        io::Error::other(
+            "the directory is not below an existing --volume-root of its agent; mount its disk, or \
+             start the agent with that flag",
+        )
+    })
+}
+
+impl AgentSession {
+    pub(super) async fn backup(
+        &self,
+        request: &[u8],
+        incoming: &mut Streaming<SessionFrame>,
+    ) -> Result<(), SessionFailure> {
+        let AgentBackupJob { job, volumes } = rpc::unpack(request).map_err(failed)?;
+        if let RepositoryLocation::Directory(path) = &job.location {
+            let (path, roots) = (path.clone(), self.volume_access().await?.volume_roots);
+            blocking(move || check_directory(&path, &roots)).await?;
+        }
+        let (to_worker, input) = mpsc::channel(SESSION_QUEUE_MAX);
+        let (output, mut from_worker) = mpsc::channel(SESSION_QUEUE_MAX);
+        let (session, worker) = (self.clone(), PendingWorker { job, input, output });
+        // It resumes tasks and removes its files, also if the session is dropped.
+        let work = tokio::spawn(async move {
+            match volumes {
+                VolumeStep::None => worker.run().await,
+                VolumeStep::Save { identities, max_pause } => {
+                    save::run(&session, worker, identities, max_pause).await
+                }
+                VolumeStep::Restore { name, project, may_replace } => {
+                    restore::run(&session, worker, (name, project), may_replace).await
+                }
+            }
+        });
+        let send = async {
+            while let Some(chunk) = from_worker.recv().await {
+                self.send(Frame::Stdout(chunk)).await?;
+            }
+            let reply = rpc::pack(&work.await.map_err(failed)??).map_err(failed)?;
+            for chunk in reply.chunks(SESSION_CHUNK_BYTES) {
+                self.send(Frame::Stderr(Bytes::copy_from_slice(chunk))).await?;
+            }
+            Ok(())
+        };
+        let receive = async {
+            while let Ok(Some(SessionFrame { frame: Some(Frame::Stdin(chunk)) })) =
+                incoming.message().await
+            {
+                // A worker that has ended has its own error.
+                let _ = to_worker.send(chunk).await;
+            }
+        };
+        tokio::select! {
+            sent = send => sent,
+            () = receive => Err(disconnected()),
+        }
+    }
+
+    pub(super) async fn volume_operation(
+        &self,
+        name: String,
+        project: String,
+    ) -> Result<VolumeOperation, SessionFailure> {
+        let EngineAccess { docker, owner, tasks, .. } = self.engine().await?;
+        let (output, clock) = (self.output.clone(), self.clock.clone());
+        Ok(VolumeOperation { docker, owner, name, project, tasks, output, clock })
+    }
+}

@@ -1,0 +1,61 @@
+//! Restores a volume into an empty directory on its file system, and then exchanges the two. So a
+//! failure at any time leaves the old contents.
+
+use std::path::PathBuf;
+
+use super::{PendingWorker, failed, local_copy};
+use crate::agent::locks::{self, LockKey};
+use crate::agent::session_permit::ContainerPermit;
+use crate::agent::sessions::{AgentSession, SessionFailure};
+use crate::agent::volume_store::blocking;
+use crate::model::backup::BackupItemKind;
+use crate::model::validate::is_volume_name;
+use crate::rpc::backup::{WorkerReply, WorkerTask};
+
+pub(super) async fn run(
+    session: &AgentSession,
+    mut worker: PendingWorker,
+    (name, project): (String, String),
+    may_replace: bool,
+) -> Result<WorkerReply, SessionFailure> {
+    let item = match &worker.job.task {
+        WorkerTask::Restore { item, .. } if is_volume_name(&name) => item.clone(),
+        _ => return Err(failed("invalid request for a restore")),
+    };
+    let _permit = ContainerPermit::acquire(&project)?;
+    let _lock = locks::exclusive(LockKey::Volume(name.clone())).await;
+    let download = |directory: PathBuf| async {
+        let restored = directory.join(&item.name);
+        if let WorkerTask::Restore { into, .. } = &mut worker.job.task {
+            *into = directory;
+        }
+        let unchanged = |SessionFailure(_, why)| failed(format!("{why}; nothing was changed"));
+        worker.run().await.map(|_| restored).map_err(unchanged)
+    };
+    let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));
+    if item.kind == BackupItemKind::Volume {
+        let operation = session.volume_operation(name, project).await?;
+        if !may_replace && operation.inspect().await?.is_some() {
+            return Err(created);
+        }
+        operation.check_unused().await?;
+        operation.replace_directory(download).await?;
+    } else {
+        let access = session.volume_access().await?;
+        let volumes = access.process_runtime()?.volumes.clone();
+        if !may_replace && volumes.path(&name).exists() {
+            return Err(created);
+        }
+        access.check_unused(&name)?;
+        let (all, own) = (volumes.clone(), name.clone());
+        let spare = blocking(move || all.begin_restore(&own)).await?;
+        let restore = async {
+            let new = download(spare.clone()).await?;
+            Ok::<_, SessionFailure>(blocking(move || volumes.replace(&name, &project, &new)).await?)
+        };
+        let restored = restore.await;
+        local_copy::remove(spare).await;
+        restored?;
+    }
+    Ok(WorkerReply::default())
+}

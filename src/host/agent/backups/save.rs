@@ -1,0 +1,164 @@
+//! Saves volumes as they are at one moment. Their tasks are paused only for the last pass of a local
+//! copy, and never for longer than the leader says.
+
+use std::path::{Path, PathBuf};
+
+use orch_copier::LocalCopy;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::{PendingWorker, failed, local_copy};
+use crate::agent::docker::ContainerPause;
+use crate::agent::locks::{self, LockKey};
+use crate::agent::probe::Suspension;
+use crate::agent::sessions::{AgentSession, SessionFailure};
+use crate::agent::volume_store::blocking;
+use crate::model::backup::BackupItemKind;
+use crate::model::time::Millis;
+use crate::model::volume::VolumeIdentity;
+use crate::rpc::backup::{WorkerReply, WorkerTask};
+
+/// Passes before the pause. The second one catches up with the first, which may take hours.
+const EARLY_PASSES: usize = 2;
+
+struct VolumeGroup<'g> {
+    session: &'g AgentSession,
+    /// In order.
+    names: Vec<String>,
+    identities: Vec<VolumeIdentity>,
+    is_process: bool,
+    cancel: CancellationToken,
+}
+
+pub(super) async fn run(
+    session: &AgentSession,
+    mut worker: PendingWorker,
+    identities: Vec<VolumeIdentity>,
+    max_pause: Option<Millis>,
+) -> Result<WorkerReply, SessionFailure> {
+    let top = local_copy::new_path(&session.volume_access().await?.data_dir);
+    let save = async {
+        let WorkerTask::SaveVolumes(snapshot, directories) = &mut worker.job.task else {
+            return Err(failed("invalid request for a backup"));
+        };
+        let names = snapshot.items.iter().map(|item| item.name.clone()).collect();
+        let is_process = snapshot.items.iter().any(|it| it.kind == BackupItemKind::ProcessVolume);
+        let group = VolumeGroup {
+            session,
+            names,
+            identities,
+            is_process,
+            cancel: CancellationToken::new(),
+        };
+        *directories = group.directories().await?;
+        let Some(max_pause) = max_pause else { return worker.run().await };
+        let watch = async {
+            worker.output.closed().await;
+            group.cancel.cancel();
+            std::future::pending().await
+        };
+        let pause = tokio::select! {
+            pause = group.copy(&top, directories, max_pause) => pause?,
+            never = watch => never,
+        };
+        Ok(WorkerReply { pause, ..worker.run().await? })
+    };
+    let saved = save.await;
+    local_copy::remove(top).await;
+    saved
+}
+
+impl VolumeGroup<'_> {
+    /// Fails unless each volume is the one that the cluster knows.
+    async fn directories(&self) -> Result<Vec<PathBuf>, SessionFailure> {
+        let access = self.session.volume_access().await?;
+        let kind = if self.is_process { "process" } else { "docker" };
+        let both = access.runtimes.get(kind).and_then(|one| Some((one, one.volume_store()?)));
+        let (runtime, store) =
+            both.ok_or_else(|| failed(format!("its {kind} runtime is not available")))?;
+        let mut directories = Vec::new();
+        for (name, expected) in self.names.iter().zip(&self.identities) {
+            let found = runtime.volumes(&access.owner, name, false).await?.pop();
+            if found.is_none_or(|it| {
+                it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))
+            }) {
+                return Err(failed(format!("missing or replaced; see: orch volume status {name}")));
+            }
+            directories.push(store.directory(Some(name)).await?.path);
+        }
+        Ok(directories)
+    }
+
+    /// Replaces the directories with their copies, and returns the pause.
+    async fn copy(
+        &self,
+        top: &Path,
+        directories: &mut Vec<PathBuf>,
+        max: Millis,
+    ) -> Result<Millis, SessionFailure> {
+        let (path, sources) = (top.to_owned(), directories.clone());
+        let targets = blocking(move || local_copy::prepare(&path, &sources)).await?;
+        let pairs = std::mem::replace(directories, targets.clone()).into_iter().zip(targets);
+        let mut copies = pairs.map(|(from, to)| LocalCopy::new(from, to)).collect();
+        for _ in 0..EARLY_PASSES {
+            copies = local_copy::pass(top, copies, None, &self.cancel).await?;
+        }
+        let (begin, begun) = oneshot::channel();
+        let last_pass = async {
+            let last = begun.await.map_err(failed)?;
+            Ok::<_, SessionFailure>(local_copy::pass(top, copies, Some(last), &self.cancel).await?)
+        };
+        let until_read = async |since: Instant| {
+            let (last, mut read) = mpsc::channel(1);
+            let _ = begin.send(last);
+            timeout_at(since + max.as_duration(), read.recv()).await.map(drop).map_err(|_| {
+                self.cancel.cancel();
+                failed(format!(
+                    "the last pass of its copy took more than {max}, so its jobs were resumed; raise \
+                     --max-pause, or save a dump: --before with --live"
+                ))
+            })
+        };
+        let (pause, copied) = tokio::join!(self.while_paused(until_read), last_pass);
+        pause.and_then(|pause| copied.map(|_| pause))
+    }
+
+    /// No task starts on the volumes meanwhile.
+    async fn while_paused(
+        &self,
+        work: impl AsyncFnOnce(Instant) -> Result<(), SessionFailure>,
+    ) -> Result<Millis, SessionFailure> {
+        let mut guards = Vec::new();
+        for name in &self.names {
+            guards.push(locks::exclusive(LockKey::Volume(name.clone())).await);
+        }
+        self.directories().await?;
+        let elapsed = |since: Instant| Millis(since.elapsed().as_millis() as u64);
+        if !self.is_process {
+            let mut operations = Vec::new();
+            for name in &self.names {
+                operations.push(self.session.volume_operation(name.clone(), String::new()).await?);
+            }
+            let mut pause = ContainerPause::prepare(&operations, true).await?;
+            let since = Instant::now();
+            let done = async {
+                pause.begin().await?;
+                work(since).await?;
+                pause.verify().await?;
+                Ok(elapsed(since))
+            };
+            let done = done.await;
+            pause.end().await?;
+            return done;
+        }
+        let access = self.session.volume_access().await?;
+        let (runtime, tasks) =
+            (access.process_runtime()?, access.lock_tasks(&self.names, &mut guards).await);
+        let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
+        let since = Instant::now();
+        let _paused: Vec<_> =
+            blocking(move || tasks.iter().map(|key| runtime.pause(key)).collect()).await?;
+        work(since).await.map(|()| elapsed(since))
+    }
+}

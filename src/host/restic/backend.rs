@@ -1,0 +1,103 @@
+//! Gives the library a store. It writes nothing after a failure, and nothing that refers to other
+//! files or removes them once the lock is gone.
+
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use rustic_core::{
+    BytesList, ErrorKind, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend,
+};
+
+use crate::lock;
+use crate::outcome::{self, CHECK};
+use crate::store::SharedStore;
+
+pub(crate) static UPLOADED_BYTES: AtomicU64 = AtomicU64::new(0);
+
+pub(crate) struct StoreBackend(pub(crate) SharedStore);
+
+fn path_of(kind: FileType, id: &Id) -> String {
+    let name = id.to_hex();
+    match kind {
+        FileType::Config => "config".to_owned(),
+        FileType::Pack => format!("data/{0:.2}/{0}", name.as_str()),
+        _ => format!("{}/{}", kind.dirname(), name.as_str()),
+    }
+}
+
+/// The library ignores some errors, so each is also a failure of the whole job.
+fn guarded<T>(work: impl FnOnce() -> io::Result<T>) -> RusticResult<T> {
+    outcome::check().and_then(|()| work()).map_err(|error| {
+        outcome::fail(&error);
+        RusticError::new(ErrorKind::Backend, error.to_string())
+    })
+}
+
+impl StoreBackend {
+    fn read(&self, kind: FileType, id: &Id, range: Option<(u32, u32)>) -> RusticResult<Bytes> {
+        guarded(|| {
+            let path = path_of(kind, id);
+            let is_whole = |it: &Bytes| range.is_none_or(|(_, length)| it.len() == length as usize);
+            match self.0.read(&path, range)?.filter(is_whole) {
+                Some(contents) => Ok(contents),
+                // It may have expired since it was listed.
+                None if kind == FileType::Snapshot => Ok(Bytes::new()),
+                None => Err(io::Error::other(format!("{path} is missing or truncated; {CHECK}"))),
+            }
+        })
+    }
+}
+
+impl ReadBackend for StoreBackend {
+    fn location(&self) -> String {
+        "the target".to_owned()
+    }
+
+    fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
+        guarded(|| {
+            if kind == FileType::Config {
+                let config = self.0.read("config", None)?;
+                return Ok(Vec::from_iter(config.map(|it| (Id::default(), it.len() as u32))));
+            }
+            let files = self.0.list(kind.dirname())?.into_iter();
+            Ok(files.filter_map(|(name, size)| Some((name.parse().ok()?, size as u32))).collect())
+        })
+    }
+
+    fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
+        self.read(kind, id, None)
+    }
+
+    fn read_partial(
+        &self,
+        kind: FileType,
+        id: &Id,
+        _: bool,
+        offset: u32,
+        length: u32,
+    ) -> RusticResult<Bytes> {
+        self.read(kind, id, Some((offset, length)))
+    }
+
+    fn warmup_path(&self, kind: FileType, id: &Id) -> String {
+        path_of(kind, id)
+    }
+}
+
+impl WriteBackend for StoreBackend {
+    fn write_bytes(&self, kind: FileType, id: &Id, _: bool, parts: BytesList) -> RusticResult<()> {
+        guarded(|| {
+            if matches!(kind, FileType::Index | FileType::Snapshot) {
+                lock::verify()?;
+            }
+            UPLOADED_BYTES.fetch_add(parts.size() as u64, Ordering::Relaxed);
+            let contents = parts.into_vec().concat();
+            self.0.write(&path_of(kind, id), contents.into())
+        })
+    }
+
+    fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {
+        guarded(|| lock::verify().and_then(|()| self.0.remove(&path_of(kind, id))))
+    }
+}

@@ -1,0 +1,49 @@
+//! The backup worker: a child process that reads and writes one restic repository with `rustic_core`.
+//! `rpc/backup` has its messages.
+//!
+//! That library takes no locks, only logs what it can't read or restore, and panics on damaged
+//! data. So `lock` has restic's locks, and `outcome` makes each warning and panic a failure, after
+//! which nothing is written. Everything blocks. Start at `tasks`.
+
+mod backend;
+mod lock;
+mod outcome;
+mod restore;
+mod save;
+mod store;
+mod tasks;
+
+use std::io::{self, Write as _};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use orch_rpc::backup::{RepositoryLocation, WorkerJob, WorkerReply, WorkerTask};
+
+/// Time for the removal of its lock.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs the job on standard input. The process has to exit afterwards, which ends its threads.
+pub fn worker() {
+    // Its parent and the host's tasks matter more.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let result = run().map_err(|error| error.to_string());
+    let (unlocked, waiting) = mpsc::channel();
+    std::thread::spawn(move || {
+        lock::release();
+        unlocked.send(())
+    });
+    let _ = waiting.recv_timeout(UNLOCK_TIMEOUT);
+    let _ = io::stderr().write_all(&orch_rpc::pack(&result).unwrap_or_default());
+}
+
+fn run() -> io::Result<WorkerReply> {
+    let WorkerJob { location, credentials, task } = store::relay::receive(u64::MAX)?;
+    if let (WorkerTask::Serve, RepositoryLocation::Directory(path)) = (&task, &location) {
+        return Ok(store::relay::serve(path));
+    }
+    outcome::supervise(move || {
+        let store = store::open(location, credentials.s3)?;
+        tasks::run(&store, &credentials.key, task)
+    })
+}

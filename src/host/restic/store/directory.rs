@@ -1,0 +1,97 @@
+//! A repository in a directory of this host.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use orch_env::disk::sync_directory;
+
+use super::{FILE_BYTES_MAX, FileStore, StoreReply, StoreRequest};
+
+const DIRECTORIES: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
+
+pub(super) struct DirectoryStore(pub(super) PathBuf);
+
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn list(directory: &Path, files: &mut Vec<(String, u64)>) -> io::Result<()> {
+    for entry in unless_missing(fs::read_dir(directory))?.into_iter().flatten() {
+        let entry = entry?;
+        match unless_missing(entry.metadata())? {
+            Some(found) if found.is_dir() => list(&entry.path(), files)?,
+            Some(found) => files.push((entry.file_name().to_string_lossy().into(), found.len())),
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+fn create_directory(path: &Path) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
+    create_directory(parent)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    sync_directory(parent)
+}
+
+impl DirectoryStore {
+    fn write(&self, name: &str, path: &Path, contents: &[u8]) -> io::Result<()> {
+        if name.starts_with("keys/") {
+            DIRECTORIES.iter().try_for_each(|one| create_directory(&self.0.join(one)))?;
+        }
+        // Fails if its disk was unmounted meanwhile.
+        let free = orch_copier::usable_bytes(&File::open(self.0.join("keys"))?)?;
+        if name.starts_with("data/") && free < contents.len() as u64 {
+            return Err(io::Error::other("not enough free disk space; free some"));
+        }
+        let directory = path.parent().unwrap_or(path);
+        create_directory(directory)?;
+        let mut file = tempfile::NamedTempFile::new_in(&self.0)?;
+        file.write_all(contents)?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        sync_directory(directory)
+    }
+
+    fn answer(&self, request: &StoreRequest, name: &str, path: &Path) -> io::Result<StoreReply> {
+        // The request may come from another node.
+        let mut parts = name.split('/');
+        if !parts.next().is_some_and(|top| top == "config" || DIRECTORIES.contains(&top))
+            || !parts.all(|part| part.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        {
+            return Err(io::Error::other("not a file of a repository"));
+        }
+        let mut reply = StoreReply::default();
+        match request {
+            StoreRequest::List(_) => list(path, &mut reply.files)?,
+            StoreRequest::Read(_, range) => {
+                let Some(mut file) = unless_missing(File::open(path))? else { return Ok(reply) };
+                let ((offset, length), mut bytes) = (range.unwrap_or((0, u32::MAX)), Vec::new());
+                file.seek(SeekFrom::Start(offset.into()))?;
+                file.take(FILE_BYTES_MAX.min(length.into())).read_to_end(&mut bytes)?;
+                reply.contents = Some(bytes.into());
+            }
+            StoreRequest::Write(_, contents) => self.write(name, path, contents)?,
+            StoreRequest::Remove(_) => {
+                unless_missing(fs::remove_file(path))?;
+                // An index must not outlive its data.
+                sync_directory(path.parent().unwrap_or(path))?;
+            }
+        }
+        Ok(reply)
+    }
+}
+
+impl FileStore for DirectoryStore {
+    fn call(&self, request: &StoreRequest) -> io::Result<StoreReply> {
+        let (verb, name) = request.verb_and_path();
+        self.answer(request, name, &self.0.join(name)).map_err(|error| {
+            io::Error::other(format!("can't {verb} {name:.18} in {}: {error}", self.0.display()))
+        })
+    }
+}

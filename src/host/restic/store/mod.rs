@@ -1,0 +1,83 @@
+//! The files of a repository, wherever they are.
+
+mod directory;
+pub(crate) mod relay;
+mod s3;
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use orch_rpc::backup::RepositoryLocation;
+use serde::{Deserialize, Serialize};
+
+/// A file that is read or relayed at once. Internal.
+pub(crate) const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// A path is `config`, or one below `data`, `index`, `keys`, `locks` or `snapshots`.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum StoreRequest {
+    List(String),
+    /// All of it, or with an offset and a length.
+    Read(String, Option<(u32, u32)>),
+    /// Atomically and durably.
+    Write(String, Bytes),
+    Remove(String),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct StoreReply {
+    /// Names without directories, and sizes.
+    files: Vec<(String, u64)>,
+    /// None if the file does not exist.
+    contents: Option<Bytes>,
+}
+
+pub(crate) trait FileStore: Send + Sync {
+    fn call(&self, request: &StoreRequest) -> io::Result<StoreReply>;
+
+    /// Leaves out what is not named by a hash, such as temporary files.
+    fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
+        let mut files = self.call(&StoreRequest::List(directory.to_owned()))?.files;
+        files.retain(|(name, _)| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit()));
+        Ok(files)
+    }
+
+    fn read(&self, path: &str, range: Option<(u32, u32)>) -> io::Result<Option<Bytes>> {
+        Ok(self.call(&StoreRequest::Read(path.to_owned(), range))?.contents)
+    }
+
+    fn write(&self, path: &str, contents: Bytes) -> io::Result<()> {
+        self.call(&StoreRequest::Write(path.to_owned(), contents)).map(drop)
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.call(&StoreRequest::Remove(path.to_owned())).map(drop)
+    }
+}
+
+pub(crate) type SharedStore = Arc<dyn FileStore>;
+
+impl StoreRequest {
+    fn verb_and_path(&self) -> (&'static str, &str) {
+        match self {
+            Self::List(path) => ("list", path),
+            Self::Read(path, _) => ("read", path),
+            Self::Write(path, _) => ("write", path),
+            Self::Remove(path) => ("remove", path),
+        }
+    }
+}
+
+pub(crate) fn open(
+    location: RepositoryLocation,
+    s3: Option<(String, String)>,
+) -> io::Result<SharedStore> {
+    // Also notices the end of the parent.
+    let relayed = relay::RelayedStore::start();
+    Ok(match location {
+        RepositoryLocation::S3(location) => Arc::new(s3::S3Store::new(location, s3)?),
+        RepositoryLocation::Directory(path) => Arc::new(directory::DirectoryStore(path)),
+        RepositoryLocation::Relayed => Arc::new(relayed),
+    })
+}

@@ -1,0 +1,191 @@
+//! Opens the repository, takes the lock that a task needs, and lists or removes snapshots.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use orch_model::backup::{BackupItem, BackupSnapshot};
+use orch_model::time::Timestamp;
+use orch_rpc::backup::{WorkerReply, WorkerTask};
+use rustic_core::repofile::{IndexFile, SnapshotFile, SnapshotId};
+use rustic_core::{
+    ConfigOptions, Credentials, KeyOptions, OpenStatus, PruneOptions, Repository,
+    RepositoryBackends, RepositoryOptions,
+};
+use sha2::{Digest as _, Sha256};
+
+use crate::backend::StoreBackend;
+use crate::outcome::{CHECK, library_error};
+use crate::save::{BACKUP_TAG, SaveSource};
+use crate::store::SharedStore;
+use crate::{lock, restore, save};
+
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// For a snapshot whose job has been paused already.
+const SAVE_LOCK_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub(crate) type OpenRepository = Repository<OpenStatus>;
+
+pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Result<WorkerReply> {
+    let repository = match &task {
+        WorkerTask::Open { password, may_create } => {
+            open(store, &Credentials::password(password), *may_create)?
+        }
+        _ => open(store, &Credentials::Masterkey(serde_json::from_str(key)?), false)?,
+    };
+    let key = repository.key();
+    let lock = |is_exclusive, timeout| lock::acquire(store, key.clone(), is_exclusive, timeout);
+    let is_busy = |error: &io::Error| error.kind() == io::ErrorKind::ResourceBusy;
+    let mut reply = WorkerReply::default();
+    match task {
+        WorkerTask::Serve => return Err(io::ErrorKind::InvalidInput.into()),
+        WorkerTask::List | WorkerTask::Open { .. } => {
+            reply = WorkerReply { key: serde_json::to_string(&key)?, ..list(store, &repository)? };
+        }
+        WorkerTask::Check => {
+            lock(false, LOCK_TIMEOUT)?;
+            check(store, &repository)?;
+        }
+        WorkerTask::SaveVolumes(snapshot, directories) => {
+            lock(false, SAVE_LOCK_TIMEOUT)?;
+            reply = save::run(repository, snapshot, SaveSource::Directories(directories))?;
+        }
+        WorkerTask::SaveCluster(snapshot, files) => {
+            lock(false, SAVE_LOCK_TIMEOUT)?;
+            reply = save::run(repository, snapshot, SaveSource::Cluster(files))?;
+        }
+        WorkerTask::Restore { snapshot, item, into } => {
+            // The target may be full or read-only, or locked by a host that is lost. A restore
+            // can't harm it, and fails if data is removed meanwhile.
+            let _ = lock(false, LOCK_TIMEOUT);
+            restore::run(repository, &snapshot, &item, &into)?;
+        }
+        WorkerTask::Expire { backup, retention, current, now } => {
+            let expired = || {
+                let WorkerReply { mut snapshots, damaged, .. } = list(store, &repository)?;
+                if damaged > 0 {
+                    return Err(io::Error::other(format!("a snapshot is damaged; {CHECK}")));
+                }
+                snapshots.retain(|one| one.backup == backup);
+                let expired = retention.expired(&snapshots, &current, now);
+                Ok(Vec::from_iter(expired.iter().map(|one| one.id.clone())))
+            };
+            if !expired()?.is_empty() {
+                match lock(true, Duration::ZERO) {
+                    Err(error) if is_busy(&error) => {
+                        reply.warning = Some(format!("old snapshots stay for now: {error}"));
+                    }
+                    locked => locked.and_then(|()| remove(&repository, &expired()?))?,
+                }
+            }
+        }
+        WorkerTask::Forget(id) => {
+            lock(true, LOCK_TIMEOUT)?;
+            remove(&repository, &[id])?;
+        }
+    }
+    Ok(reply)
+}
+
+fn open(
+    store: &SharedStore,
+    credentials: &Credentials,
+    may_create: bool,
+) -> io::Result<OpenRepository> {
+    let backends = RepositoryBackends::new(Arc::new(StoreBackend(store.clone())), None);
+    let repository = Repository::new(&RepositoryOptions::default().no_cache(true), &backends);
+    let repository = repository.map_err(library_error)?;
+    if store.read("config", None)?.is_some() {
+        return repository.open(credentials).map_err(|error| match credentials {
+            _ if error.is_incorrect_password() => io::Error::other(
+                "wrong password for the repository; use its own, or another target",
+            ),
+            Credentials::Masterkey(_) => io::Error::other(
+                "the repository was replaced, or its config is damaged; put the backup again with \
+                 its password",
+            ),
+            Credentials::Password(_) => library_error(error),
+        });
+    }
+    if !may_create {
+        return Err(io::Error::other(
+            "the target has no repository; check its path, and that its disk is mounted",
+        ));
+    }
+    if !store.list("keys")?.is_empty() || !store.list("data")?.is_empty() {
+        return Err(io::Error::other(
+            "the target has files of a repository, but not its config; restore that file, or use \
+             another target",
+        ));
+    }
+    // Packs are held in memory, so they must not grow with the repository.
+    let config = ConfigOptions::default().set_datapack_growfactor(0).set_treepack_growfactor(0);
+    repository.init(credentials, &KeyOptions::default(), &config).map_err(library_error)
+}
+
+fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerReply> {
+    let (mut reply, mut unread) = (WorkerReply::default(), BTreeSet::new());
+    let ids = Vec::from_iter(repository.list::<SnapshotId>().map_err(library_error)?);
+    unread.extend(ids.iter().map(|id| id.to_hex().to_string()));
+    let files = repository.stream_files_list::<SnapshotFile>(ids).map_err(library_error)?;
+    for (id, file) in files.flatten() {
+        let id = id.to_hex().to_string();
+        unread.remove(&id);
+        let items = Vec::from_iter(file.tags.iter().filter_map(|tag| BackupItem::from_tag(tag)));
+        let backup = file.tags.iter().find_map(|tag| tag.strip_prefix(BACKUP_TAG));
+        reply.snapshots.extend(backup.filter(|_| !items.is_empty()).map(|backup| BackupSnapshot {
+            id,
+            backup: backup.to_owned(),
+            at: Timestamp(file.time.timestamp().as_millisecond().max(0) as u64),
+            host: file.hostname,
+            bytes: file.summary.map_or(0, |summary| summary.total_bytes_processed),
+            items,
+        }));
+    }
+    for id in unread {
+        reply.damaged += u64::from(store.read(&format!("snapshots/{id}"), None)?.is_some());
+    }
+    reply.snapshots.sort_by(|one, other| (other.at, &other.id).cmp(&(one.at, &one.id)));
+    Ok(reply)
+}
+
+/// A new snapshot refers to all data that the index has, and needs a key file to be restored.
+fn check(store: &SharedStore, repository: &OpenRepository) -> io::Result<()> {
+    let mut has_key = false;
+    for (name, _) in store.list("keys")? {
+        let file = store.read(&format!("keys/{name}"), None)?.unwrap_or_default();
+        has_key |= hex::encode(Sha256::digest(file)) == name;
+    }
+    if !has_key {
+        return Err(io::Error::other(
+            "the repository has no intact file in keys, so no password opens it; restore that \
+             file, or use another target",
+        ));
+    }
+    let mut missing = BTreeSet::new();
+    for index in repository.stream_files::<IndexFile>().map_err(library_error)? {
+        let packs = index.map_err(library_error)?.1.packs.into_iter();
+        missing.extend(packs.map(|pack| (pack.id.to_hex().to_string(), pack.pack_size().into())));
+    }
+    for file in store.list("data")? {
+        missing.remove(&file);
+    }
+    missing.first().map_or(Ok(()), |(name, _)| {
+        Err(io::Error::other(format!(
+            "the repository has lost data: pack {name:.8} is missing or truncated ({} in all); \
+             check that no lifecycle rule removes files, then: restic rebuild-index",
+            missing.len()
+        )))
+    })
+}
+
+/// The plan comes first, since it fails if the remaining snapshots lack data.
+fn remove(repository: &OpenRepository, ids: &[String]) -> io::Result<()> {
+    let ids: Result<Vec<SnapshotId>, _> = ids.iter().map(|id| id.parse()).collect();
+    let ids = ids.map_err(library_error)?;
+    let options = PruneOptions::default().instant_delete(true).ignore_snaps(ids.clone());
+    let plan = repository.prune_plan(&options).map_err(library_error)?;
+    repository.delete_snapshots(&ids).map_err(library_error)?;
+    repository.prune(&options, plan).map_err(library_error)
+}

@@ -1,0 +1,213 @@
+//! `orch backup`: scheduled backups of volumes and of the cluster, in restic's format.
+
+mod put;
+mod restore;
+pub(crate) mod show;
+
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand};
+use reqwest::Method;
+
+use crate::client::ApiCall;
+use crate::confirm::confirm;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::name::BackupName;
+use crate::output::format::printable;
+use crate::output::{note, warn};
+use crate::target::ProjectFlag;
+use crate::view::backup::{BackupProject, BackupRow, BackupWritten};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Time for which no server may answer while a run is followed.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Verbs of `orch backup`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch backup put data --all-projects --to s3:https://HOST/BUCKET/data --password-file pw
+  orch backup put cluster --cluster --to s3:https://HOST/BUCKET/cluster --password-file pw
+  orch backup ls data                              its snapshots
+  orch backup restore data shop_db --node n2       after the loss of its node
+  orch backup restore data shop_db --as trial      try the backup")]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    verb: BackupVerb,
+}
+
+#[derive(Debug, Args)]
+struct BackupRef {
+    /// The backup
+    #[arg(value_name = "NAME")]
+    name: BackupName,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupVerb {
+    /// Add a backup and run it, or change its settings
+    Put(Box<put::PutBackupArgs>),
+    /// List backups, or the snapshots of one
+    Ls {
+        /// List the snapshots of this backup
+        #[arg(value_name = "NAME", conflicts_with = "from")]
+        name: Option<BackupName>,
+        #[command(flatten)]
+        project: ProjectFlag,
+        #[command(flatten)]
+        direct: restore::DirectAccess,
+    },
+    /// Show a backup's settings, volumes and last runs
+    Status(BackupRef),
+    /// Run a backup now; a paused one follows its schedule again
+    Run {
+        #[command(flatten)]
+        backup: BackupRef,
+        /// Return once the run has begun
+        #[arg(long, short)]
+        detach: bool,
+        /// Cancel the run that is in progress
+        #[arg(long, conflicts_with = "detach")]
+        cancel: bool,
+    },
+    /// Restore a volume, or fetch the cluster's snapshot and keyring
+    Restore(Box<restore::RestoreBackupArgs>),
+    /// Remove a backup and keep its repository, or remove one snapshot
+    Rm {
+        #[command(flatten)]
+        backup: BackupRef,
+        /// Remove only this snapshot, with its data
+        #[arg(long, value_name = "ID")]
+        snapshot: Option<String>,
+        /// Don't ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+impl BackupArgs {
+    /// Whether it needs no cluster.
+    pub(crate) fn is_offline(&self) -> bool {
+        match &self.verb {
+            BackupVerb::Ls { direct, .. } => direct.from.is_some(),
+            BackupVerb::Restore(args) => args.direct.from.is_some(),
+            _ => false,
+        }
+    }
+}
+
+impl BackupRef {
+    fn call(&self, method: Method, rest: &[&str]) -> ApiCall {
+        let path = ["backups", self.name.as_str()].into_iter().chain(rest.iter().copied());
+        ApiCall::new(method, path).query(&BackupProject { project: self.project.name() })
+    }
+
+    async fn fetch(&self, context: &Context) -> Result<BackupRow, Failure> {
+        context.client.json(self.call(Method::GET, &[])).await
+    }
+
+    fn status_command(&self) -> String {
+        let project = self.project.project().cloned().unwrap_or_default();
+        crate::model::backup::BackupId { project, name: self.name.clone() }.command("status")
+    }
+}
+
+pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
+    let done = |text: String| context.output.value(&BackupWritten { run: None }, || text);
+    match args.verb {
+        BackupVerb::Put(args) => put::run(*args, context).await?,
+        BackupVerb::Ls { direct, .. } if direct.from.is_some() => {
+            show::snapshots(&direct.snapshots().await?, context)?;
+        }
+        BackupVerb::Ls { name: None, project, .. } => show::list(project.name(), context).await?,
+        BackupVerb::Ls { name: Some(name), project, .. } => {
+            let call = BackupRef { name, project }.call(Method::GET, &["snapshots"]);
+            show::snapshots(&context.client.json(call.without_timeout()).await?, context)?;
+        }
+        BackupVerb::Status(backup) => show::status(&backup.fetch(context).await?, context)?,
+        BackupVerb::Run { backup, cancel: true, .. } => {
+            context.client.send(backup.call(Method::POST, &["cancel"])).await?;
+            done(format!("cancelled the run of backup {}", backup.name))?;
+        }
+        BackupVerb::Run { backup, detach, .. } => {
+            let written = context.client.json(backup.call(Method::POST, &["run"])).await?;
+            finish(&backup, written, detach, context).await?;
+        }
+        BackupVerb::Restore(args) => restore::run(*args, context).await?,
+        BackupVerb::Rm { backup, snapshot: Some(id), yes } => {
+            confirm(yes, &format!("This removes snapshot {id} with its data for good."))?;
+            let call = backup.call(Method::DELETE, &["snapshots"]).parameter("id", &id);
+            context.client.send(call.without_key().without_timeout()).await?;
+            done(format!("removed snapshot {id}"))?;
+        }
+        BackupVerb::Rm { backup, snapshot: None, yes } => {
+            let (name, target) = (&backup.name, backup.fetch(context).await?.settings.to);
+            confirm(
+                yes,
+                &format!("This ends backup {name}; then only its password opens {target}."),
+            )?;
+            context.client.send(backup.call(Method::DELETE, &[])).await?;
+            done(format!("removed backup {name}; its snapshots stay in {target}"))?;
+        }
+    }
+    Ok(Exit::DONE)
+}
+
+/// Waits for the run that has begun, and shows its outcome.
+async fn finish(
+    backup: &BackupRef,
+    written: BackupWritten,
+    detach: bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    let Some(id) = written.run.filter(|_| !detach) else {
+        return show::status(&backup.fetch(context).await?, context);
+    };
+    let ended = tokio::select! {
+        row = follow(backup, id, context) => row,
+        _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::INTERRUPTED, "interrupted; the run continues")),
+    };
+    let row = ended.map_err(|failure| failure.hint(backup.status_command()))?;
+    let run = row.runs.iter().find(|run| run.id == id);
+    let run = run.ok_or_else(|| Failure::failed("the run was replaced by another"))?;
+    let others = run.errors.iter().skip(1);
+    row.warnings.iter().chain(&run.warning).chain(others).for_each(|text| warn(&printable(text)));
+    if let Some(error) = run.errors.first() {
+        let why = format!("backup {} failed: {}", row.name, printable(error));
+        return Err(Failure::failed(why).hint(backup.status_command()));
+    }
+    context.output.value(&row, || format!("backup {} {}", row.name, show::summary(&row, run)))
+}
+
+async fn follow(backup: &BackupRef, id: u64, context: &Context) -> Result<BackupRow, Failure> {
+    let (mut shown, mut answered_at) = (0, Instant::now());
+    loop {
+        match backup.fetch(context).await {
+            Ok(row) => {
+                let run = row.runs.iter().find(|run| run.id == id && run.ended_at.is_none());
+                let Some(run) = run else { return Ok(row) };
+                if run.saved != shown && run.saved < row.volumes.len() as u64 {
+                    note(&format!(
+                        "backup {} running: {} of {} volumes saved",
+                        row.name,
+                        run.saved,
+                        row.volumes.len()
+                    ));
+                }
+                (shown, answered_at) = (run.saved, Instant::now());
+            }
+            Err(failure)
+                if failure.exit == Exit::NOT_FOUND || answered_at.elapsed() > OUTAGE_TIMEOUT =>
+            {
+                return Err(Failure::failed(format!(
+                    "the outcome of the run is unknown: {}",
+                    failure.message
+                )));
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,147 @@
+//! `orch backup put`. It changes only the settings that are named: a forgotten `--keep` would
+//! otherwise remove snapshots.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use reqwest::Method;
+
+use super::{BackupRef, finish};
+use crate::client::connection::read_bounded;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::output::note;
+use crate::view::backup::{BackupSettings, PutBackup};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch backup put shop -p shop --to s3:https://HOST/BUCKET/shop --password-file pw
+  orch backup put shop -p shop --cron '30 2 * * *' --keep 90d
+  orch backup put shop -p shop --before 'db=pg_dumpall -U postgres -f /dumps/all.sql'
+Settings that are not named stay as they are. With --to, S3's key is read from AWS_ACCESS_KEY_ID
+and AWS_SECRET_ACCESS_KEY. Keep the password outside the cluster: nothing can replace it.")]
+pub(super) struct PutBackupArgs {
+    #[command(flatten)]
+    backup: BackupRef,
+    /// The repository: s3:https://HOST/BUCKET/PATH, or NODE:/DIRECTORY
+    #[arg(long, value_name = "TARGET")]
+    to: Option<String>,
+    /// File with the repository's password
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// S3's region [default: the one in a host name of Amazon, or us-east-1]
+    #[arg(long, value_name = "REGION")]
+    region: Option<String>,
+    /// Save the cluster's state and keyring [default: the project's volumes]
+    #[arg(long)]
+    cluster: bool,
+    /// Save the volumes of all projects
+    #[arg(long)]
+    all_projects: bool,
+    /// Save only this volume; repeatable, and '' for all
+    #[arg(long, value_name = "NAME")]
+    volume: Vec<String>,
+    /// Time between runs [default: 1h for the cluster, 24h for volumes]
+    #[arg(long, value_name = "DURATION")]
+    every: Option<String>,
+    /// Times of runs, for example '30 2 * * *'
+    #[arg(long, value_name = "PATTERN")]
+    cron: Option<String>,
+    /// Time zone of the schedule [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    zone: Option<String>,
+    /// How long snapshots are kept [default: 14d]
+    #[arg(long, value_name = "DURATION")]
+    keep: Option<String>,
+    /// How many of the last snapshots are kept at any age [default: 3]
+    #[arg(long, value_name = "N")]
+    keep_last: Option<u32>,
+    /// First run a shell command in each replica of a job; repeatable, and JOB= removes it
+    #[arg(long, value_name = "JOB=COMMAND")]
+    before: Vec<String>,
+    /// Read volumes without a local copy or a pause; only safe for files that don't change
+    #[arg(long)]
+    live: bool,
+    /// Longest pause of a job; ends --live [default: 30s]
+    #[arg(long, value_name = "DURATION")]
+    max_pause: Option<String>,
+    /// Longest duration of a run [default: 24h]
+    #[arg(long, value_name = "DURATION")]
+    timeout: Option<String>,
+    /// Don't wait for the first run
+    #[arg(long, short)]
+    detach: bool,
+}
+
+/// Reads it as restic does: without a byte order mark, and without white space at its ends.
+pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
+    let bytes = File::open(path).and_then(read_bounded);
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other));
+    let text =
+        text.map_err(|error| Failure::failed(format!("can't read {}: {error}", path.display())))?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+pub(super) fn s3_key() -> [Option<String>; 2] {
+    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| std::env::var(name).ok())
+}
+
+pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Failure> {
+    let mut old = match args.backup.fetch(context).await {
+        Err(failure) if failure.exit != Exit::NOT_FOUND => return Err(failure),
+        Err(_) if args.to.is_none() => {
+            return Err(Failure::usage(format!(
+                "backup {} is new; add --to TARGET",
+                args.backup.name
+            )));
+        }
+        known => known.map(|row| row.settings).unwrap_or_default(),
+    };
+    let project = args.backup.project.project().cloned().unwrap_or_default();
+    for text in &args.before {
+        let invalid = || {
+            Failure::usage(
+                "--before: use JOB=COMMAND, for example 'db=pg_dumpall -f /dumps/all.sql'",
+            )
+        };
+        let (job, command) = text.split_once('=').ok_or_else(invalid)?;
+        let job = if job.contains('/') { job.to_owned() } else { format!("{project}/{job}") };
+        old.before.insert(job, command.to_owned());
+    }
+    old.before.retain(|_, command| !command.is_empty());
+    if args.every.is_some() || args.cron.is_some() {
+        (old.every, old.cron) = (args.every, args.cron);
+    }
+    if args.live || args.max_pause.is_some() {
+        (old.live, old.max_pause) = (args.live, args.max_pause);
+    }
+    if !args.volume.is_empty() {
+        old.volumes = args.volume.into_iter().filter(|name| !name.is_empty()).collect();
+    }
+    let is_s3 = args.to.as_ref().is_some_and(|to| to.starts_with("s3:"));
+    let [access_key_id, secret_access_key] = s3_key().map(|text| text.filter(|_| is_s3));
+    let settings = BackupSettings {
+        region: args
+            .region
+            .or(old.region.filter(|_| args.to.as_ref().is_none_or(|to| *to == old.to))),
+        to: args.to.unwrap_or(old.to),
+        cluster: args.cluster || old.cluster,
+        all_projects: args.all_projects || old.all_projects,
+        zone: args.zone.or(old.zone),
+        keep: args.keep.or(old.keep),
+        keep_last: args.keep_last.or(old.keep_last),
+        timeout: args.timeout.or(old.timeout),
+        ..old
+    };
+    let password = args.password_file.as_deref().map(read_password).transpose()?;
+    let request = PutBackup { settings, password, access_key_id, secret_access_key };
+    let call = args.backup.call(Method::PUT, &[]).json(&request)?;
+    let written = context.client.json(call.without_key().without_timeout()).await?;
+    if request.password.is_some() {
+        note(
+            "note: keep the password outside the cluster; once that is lost, nothing else opens the backup",
+        );
+    }
+    finish(&args.backup, written, args.detach, context).await
+}

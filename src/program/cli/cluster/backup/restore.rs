@@ -1,0 +1,178 @@
+//! `orch backup restore`: has the cluster restore a volume, or reads a repository without a cluster.
+
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use orch_rpc::backup::{
+    CLUSTER_FILES, RepositoryCredentials, RepositoryLocation, WorkerJob, WorkerReply, WorkerTask,
+    run_worker,
+};
+use reqwest::Method;
+use tokio::sync::mpsc;
+
+use super::BackupRef;
+use super::put::{read_password, s3_key};
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::model::backup::{BackupItemKind, BackupSnapshot, BackupTarget, S3Location};
+use crate::model::name::{BackupName, NodeName};
+use crate::output::format::age;
+use crate::output::warn;
+use crate::target::ProjectFlag;
+use crate::view::backup::{BackupRestored, BackupSnapshotRow, BackupSnapshots, RestoreBackup};
+
+/// A repository that the command reads itself.
+#[derive(Debug, Args)]
+pub(super) struct DirectAccess {
+    /// Read this repository, without a cluster: s3:URL, or a directory of this machine
+    #[arg(long, value_name = "TARGET", requires = "password_file")]
+    pub(super) from: Option<String>,
+    /// File with its password
+    #[arg(long, value_name = "FILE", requires = "from")]
+    password_file: Option<PathBuf>,
+    /// Its region in S3
+    #[arg(long, value_name = "REGION", requires = "from")]
+    region: Option<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch backup restore data shop_db --node n2      in place of a lost copy; its job starts
+  orch backup restore data shop_db --as trial     as a new volume
+  orch backup restore data shop_db --snapshot 4f9c01ab --replace
+  orch backup restore --from s3:https://HOST/BUCKET/cluster --password-file pw --dir saved
+Nothing changes until the volume is complete. Ctrl-C cancels the restore.")]
+pub(super) struct RestoreBackupArgs {
+    /// The backup
+    #[arg(value_name = "NAME", required_unless_present = "from", conflicts_with = "from")]
+    name: Option<BackupName>,
+    /// The volume
+    #[arg(value_name = "VOLUME", required_unless_present = "from")]
+    volume: Option<String>,
+    /// The snapshot [default: the last one]
+    #[arg(long, value_name = "ID")]
+    snapshot: Option<String>,
+    /// The node [default: the one that has or had the volume]
+    #[arg(long, value_name = "NODE", conflicts_with = "from")]
+    node: Option<NodeName>,
+    /// Restore it under another name
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "from")]
+    new_name: Option<String>,
+    /// Overwrite a volume that exists; its jobs must be stopped
+    #[arg(long, conflicts_with = "from")]
+    replace: bool,
+    #[command(flatten)]
+    project: ProjectFlag,
+    #[command(flatten)]
+    pub(super) direct: DirectAccess,
+    /// With --from: a new directory for the cluster's snapshot and keyring
+    #[arg(long, value_name = "DIR", conflicts_with = "name")]
+    dir: Option<PathBuf>,
+}
+
+impl DirectAccess {
+    async fn run(&self, key: String, task: WorkerTask) -> Result<WorkerReply, Failure> {
+        let from = self.from.as_deref().unwrap_or_default();
+        let location = match from.parse() {
+            _ if !from.contains(':') => RepositoryLocation::Directory(from.into()),
+            Ok(BackupTarget::Directory { path, .. }) => RepositoryLocation::Directory(path.into()),
+            Ok(BackupTarget::S3(location)) => {
+                let region = self.region.clone().unwrap_or(location.region);
+                RepositoryLocation::S3(S3Location { region, is_local: true, ..location })
+            }
+            Err(why) => return Err(Failure::usage(format!("--from: {why}"))),
+        };
+        let [id, secret] = s3_key();
+        let credentials = RepositoryCredentials { key, s3: id.zip(secret) };
+        if credentials.s3.is_none() && matches!(location, RepositoryLocation::S3(_)) {
+            return Err(Failure::usage("--from: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
+        }
+        // It relays nothing.
+        let (output, input) = mpsc::channel(1);
+        let done = run_worker(WorkerJob { location, credentials, task }, input, output).await;
+        done.map_err(|why| Failure::failed(format!("{from}: {why}")))
+    }
+
+    async fn open(&self) -> Result<WorkerReply, Failure> {
+        let password = read_password(self.password_file.as_deref().unwrap_or(Path::new("")))?;
+        self.run(String::new(), WorkerTask::Open { password, may_create: false }).await
+    }
+
+    pub(super) async fn snapshots(&self) -> Result<BackupSnapshots, Failure> {
+        let WorkerReply { snapshots, damaged, .. } = self.open().await?;
+        Ok(BackupSnapshots { items: snapshots.iter().map(Into::into).collect(), damaged })
+    }
+}
+
+fn describe(snapshot: &BackupSnapshotRow, context: &Context) -> String {
+    format!(
+        "snapshot {} of {} ({} ago)",
+        snapshot.id,
+        snapshot.at,
+        age(context.output.now, snapshot.at)
+    )
+}
+
+pub(super) async fn run(args: RestoreBackupArgs, context: &Context) -> Result<(), Failure> {
+    let Some((name, volume)) = args.name.clone().zip(args.volume.clone()) else {
+        return fetch_cluster(&args, context).await;
+    };
+    let RestoreBackupArgs { snapshot, node, new_name, replace, project, .. } = args;
+    let request =
+        RestoreBackup { volume, snapshot, node: node.map(Into::into), name: new_name, replace };
+    let call = BackupRef { name, project }.call(Method::POST, &["restore"]).json(&request)?;
+    let done: BackupRestored = context.client.json(call.without_key().without_timeout()).await?;
+    let BackupRestored { volume, snapshot } = &done;
+    volume.warning.iter().for_each(|text| warn(text));
+    if snapshot.contents.len() > 1 {
+        let (all, id) = (snapshot.contents.join(", "), &snapshot.id);
+        warn(&format!("{all} were saved together; restore each with --snapshot {id}"));
+    }
+    context.output.value(&done, || {
+        format!(
+            "restored volume {} on {} from {}",
+            volume.name,
+            volume.node,
+            describe(snapshot, context)
+        )
+    })
+}
+
+async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<(), Failure> {
+    let into =
+        args.dir.as_ref().ok_or_else(|| Failure::usage("--from: add --dir DIR for the files"))?;
+    let opened = args.direct.open().await?;
+    opened.check_complete(args.snapshot.is_some()).map_err(Failure::failed)?;
+    let all = &opened.snapshots[..];
+    let named = args.snapshot.as_ref().map(|id| BackupSnapshot::find(all, id)).transpose();
+    let all = named.map_err(Failure::failed)?.map_or(all, std::slice::from_ref);
+    if all.first().is_some_and(|one| !one.is_of_cluster()) {
+        let why = "--from: the repository has volumes; put a backup with this target, and restore from that";
+        return Err(Failure::usage(why).hint("orch help backup"));
+    }
+    let (snapshot, item) =
+        BackupSnapshot::newest(all, &|item| item.kind == BackupItemKind::Cluster)
+            .map_err(|why| Failure::failed(format!("the cluster {why}")))?;
+    let failed = |error| Failure::failed(format!("can't create {}: {error}", into.display()));
+    std::fs::DirBuilder::new().mode(0o700).create(into).map_err(failed)?;
+    let task = WorkerTask::Restore {
+        snapshot: snapshot.id.clone(),
+        item: item.clone(),
+        into: into.clone(),
+    };
+    let restored = args.direct.run(opened.key.clone(), task).await;
+    restored.inspect_err(|_| drop(std::fs::remove_dir_all(into)))?;
+    let top = into.join(&item.name);
+    let moved =
+        CLUSTER_FILES.iter().try_for_each(|name| std::fs::rename(top.join(name), into.join(name)));
+    moved.and_then(|()| std::fs::remove_dir(top)).map_err(failed)?;
+    let row = snapshot.into();
+    let [file, keyring] = CLUSTER_FILES.map(|name| into.join(name).display().to_string());
+    context.output.value(&row, || {
+        format!(
+            "fetched {}\nrestore it with: orch snapshot restore {file} --keyring {keyring}",
+            describe(&row, context)
+        )
+    })
+}

@@ -1,0 +1,52 @@
+//! `/v1/backups`: `settings` writes a backup, `runs` shows and starts it, and `snapshots` reads its
+//! repository. One of the cluster or of all projects is in project `default`; seeing it needs
+//! `read:job` everywhere, and anything else all permissions.
+
+mod runs;
+mod settings;
+mod snapshots;
+
+use std::sync::Arc;
+
+use crate::control::{Caller, Context, Problem};
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::backup::{BackupId, BackupPlan, BackupScope};
+use crate::model::name::BackupName;
+use crate::state::Reply;
+use crate::view::backup::{BackupProject, BackupWritten};
+
+pub(crate) const RESOURCES: crate::http::routes::Resources =
+    &[runs::ROUTES, settings::ROUTES, snapshots::ROUTES];
+
+fn id_of(name: BackupName, query: &BackupProject) -> Result<BackupId, Problem> {
+    Ok(BackupId { project: crate::control::project(query.project.as_deref())?, name })
+}
+
+fn may_see(caller: &Caller, plan: &BackupPlan) -> bool {
+    plan.spec.scope == BackupScope::Project
+        || caller.may(Permission::new(Verb::Read, Kind::Job), None)
+}
+
+async fn find(
+    context: &Context,
+    caller: &Caller,
+    id: &BackupId,
+) -> Result<Arc<BackupPlan>, Problem> {
+    let plan = context.newest().await?.state.backup_plans().get(id).cloned();
+    plan.filter(|plan| may_see(caller, plan)).ok_or_else(|| Problem::not_found("backup", id))
+}
+
+/// What a change needs beside the `write:job` of its route.
+fn check_change(caller: &Caller, id: &BackupId, scope: BackupScope) -> Result<(), Problem> {
+    match scope {
+        BackupScope::Project => {
+            caller.needs(Permission::new(Verb::Exec, Kind::Job), Some(&id.project))
+        }
+        BackupScope::AllProjects => caller.needs_all("a backup of all projects includes"),
+        BackupScope::Cluster => caller.needs_all("a backup of the keyring includes"),
+    }
+}
+
+fn written(reply: &Reply) -> BackupWritten {
+    BackupWritten { run: if let Reply::Backup { run } = reply { *run } else { None } }
+}

@@ -1,0 +1,194 @@
+//! Lists, removes and restores the snapshots in a backup's repository.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+
+use super::{check_change, find, id_of};
+use crate::api::volumes::single::VolumeTarget;
+use crate::control::{Caller, Context, Problem};
+use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
+use crate::http::reply::ProblemResponse;
+use crate::http::routes::{Route, route};
+use crate::model::backup::{BackupItemKind, BackupPlan, BackupScope, BackupSnapshot, CopyBackup};
+use crate::model::name::BackupName;
+use crate::model::volume::VolumeId;
+use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
+use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
+use crate::server::backups::BackupRepository;
+use crate::state::State as ClusterState;
+use crate::view::backup::{
+    BackupProject, BackupRestored, BackupSnapshots, RemoveBackupSnapshot, RestoreBackup,
+};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_backup_snapshots, Read, Job, Project),
+    route!(remove_backup_snapshot, Write, Job, Project),
+    route!(restore_backup, Write, Job, Project),
+];
+
+/// The repository, and the snapshots that have nothing of others.
+async fn open<'r>(
+    context: &'r Context,
+    plan: &'r BackupPlan,
+) -> Result<(BackupRepository<'r>, WorkerReply), Problem> {
+    let failed = |why| Problem::conflict(format!("{}: {why}", plan.spec.target));
+    let repository = BackupRepository::of(plan, context, &context.vault).await.map_err(failed)?;
+    let _permit = context.work.backup_worker().await?;
+    let mut listed = repository.run(WorkerTask::List, None).await.map_err(failed)?;
+    listed.snapshots.retain(|one| one.items.iter().all(|item| plan.includes(item)));
+    Ok((repository, listed))
+}
+
+/// The snapshots, as the repository has them now.
+#[utoipa::path(
+    get, path = "/v1/backups/{name}/snapshots", tag = "backups",
+    params(("name" = String, Path, description = "The backup's name"), BackupProject),
+    responses((status = 200, body = BackupSnapshots)),
+)]
+pub(crate) async fn list_backup_snapshots(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<BackupName>,
+    Params(query): Params<BackupProject>,
+) -> Result<Json<BackupSnapshots>, ProblemResponse> {
+    let _slot = context.stream_slot(&caller)?;
+    let plan = find(&context, &caller, &id_of(name, &query)?).await?;
+    let (_, listed) = open(&context, &plan).await?;
+    let items = snapshot_rows(&context.newest().await?.state, &listed.snapshots);
+    Ok(Json(BackupSnapshots { items, damaged: listed.damaged }))
+}
+
+/// Removes a snapshot with its data, unless it is the last one of this cluster or of a copy that
+/// it knows. Needs `exec:job` too.
+#[utoipa::path(
+    delete, path = "/v1/backups/{name}/snapshots", tag = "backups",
+    params(("name" = String, Path, description = "The backup's name"), RemoveBackupSnapshot),
+    responses((status = 204)),
+)]
+pub(crate) async fn remove_backup_snapshot(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<BackupName>,
+    Params(RemoveBackupSnapshot { project, id }): Params<RemoveBackupSnapshot>,
+) -> Result<StatusCode, ProblemResponse> {
+    let query = BackupProject { project };
+    let _slot = context.stream_slot(&caller)?;
+    let plan = find(&context, &caller, &id_of(name, &query)?).await?;
+    check_change(&caller, &plan.id, plan.spec.scope)?;
+    let (repository, WorkerReply { snapshots, .. }) = open(&context, &plan).await?;
+    let snapshot = BackupSnapshot::find(&snapshots, &id).map_err(Problem::conflict)?;
+    let current = context.newest().await?.state.current_series();
+    for item in snapshot.items.iter().filter(|item| current.contains(&item.series)) {
+        if BackupSnapshot::newest(&snapshots, &|one| one.series == item.series)
+            == Ok((snapshot, item))
+        {
+            let (name, run) = (&item.name, plan.id.command("run"));
+            return Err(Problem::conflict(format!(
+                "snapshot {id} is the last one of {name}; first: {run}"
+            ))
+            .into());
+        }
+    }
+    repository
+        .run(WorkerTask::Forget(snapshot.id.clone()), None)
+        .await
+        .map_err(Problem::conflict)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The name and the node of the restored volume.
+fn destination(
+    state: &ClusterState,
+    choice: &RestoreChoice<'_>,
+    request: &RestoreBackup,
+) -> Result<(String, String), Problem> {
+    let own = choice.copy.as_ref();
+    let home = own.map_or(choice.snapshot.host.as_str(), |own| own.copy.node.as_str());
+    let known = home.parse().ok().and_then(|name| state.node(&name));
+    let node = request.node.as_deref().or(known.map(|_| home));
+    let node = node.ok_or_else(|| {
+        Problem::conflict(format!("node {home} is gone; name another with --node"))
+    })?;
+    let name = match (&request.name, own) {
+        (Some(name), _) => name.clone(),
+        (None, Some(own)) if node == home => own.name(),
+        (None, Some(own)) if !state.lost_copies(&own.volume).contains(&own.copy) => {
+            return Err(Problem::conflict(format!(
+                "volume {} is still on {home}, where its jobs stay; if that node is gone for good, \
+                 first: orch node remove {home}; to try the backup, add --as NAME",
+                own.name()
+            )));
+        }
+        (None, _) => VolumeId::of_copy(&choice.item.name, false).0.name,
+    };
+    Ok((name, node.to_owned()))
+}
+
+/// Restores a volume on any node, in place of a lost copy or under another name. It ends when the
+/// volume is complete; until then, nothing changes. Needs `exec:job` too.
+#[utoipa::path(
+    post, path = "/v1/backups/{name}/restore", tag = "backups",
+    params(("name" = String, Path, description = "The backup's name"), BackupProject),
+    request_body = RestoreBackup,
+    responses((status = 200, body = BackupRestored)),
+)]
+pub(crate) async fn restore_backup(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    PathParam(name): PathParam<BackupName>,
+    Params(query): Params<BackupProject>,
+    NoIdempotencyKey: NoIdempotencyKey,
+    JsonBody(request): JsonBody<RestoreBackup>,
+) -> Result<Json<BackupRestored>, ProblemResponse> {
+    caller.audit.describe(serde_json::json!(request));
+    let _slot = context.stream_slot(&caller)?;
+    let plan = find(&context, &caller, &id_of(name, &query)?).await?;
+    check_change(&caller, &plan.id, plan.spec.scope)?;
+    if plan.spec.scope == BackupScope::Cluster {
+        let why = format!(
+            "backup {} has no volumes; use: orch backup restore --from {}",
+            plan.id, plan.spec.target
+        );
+        return Err(Problem::conflict(why).into());
+    }
+    let (repository, listed) = open(&context, &plan).await?;
+    let refused = |why: String| Problem::conflict(format!("{why}; see: {}", plan.id.command("ls")));
+    listed.check_complete(request.snapshot.is_some()).map_err(refused)?;
+    let state = context.newest().await?.state;
+    let choice = choose_restore(state.backup_sources(&plan), &listed.snapshots, &request)
+        .map_err(refused)?;
+    let (name, node) = destination(&state, &choice, &request)?;
+    drop(state);
+    let RestoreChoice { snapshot, item, warning, .. } = choice;
+    let (project, is_process) =
+        (item.project.to_string(), item.kind == BackupItemKind::ProcessVolume);
+    let named = (name, Some(project.clone()), node, is_process);
+    let target = VolumeTarget::find(&context, &caller, named, request.name.is_some()).await?;
+    let restore = target.into_restore(&caller)?;
+    let (name, node) = (restore.reply.name.clone(), &restore.node.name);
+    if restore.is_process != is_process || !restore.has_record {
+        let why = format!(
+            "volume {name} would be of another kind on {node}; use another --node, or --as NAME"
+        );
+        return Err(Problem::conflict(why).into());
+    }
+    if restore.reply.replaced && !request.replace {
+        let why =
+            format!("volume {name} exists on {node}; add --replace to overwrite it, or --as NAME");
+        return Err(Problem::conflict(why).into());
+    }
+    let is_same = VolumeId::of_copy(&name, false).0 == VolumeId::of_copy(&item.name, false).0;
+    let task = WorkerTask::Restore {
+        snapshot: snapshot.id.clone(),
+        item: item.clone(),
+        into: Default::default(),
+    };
+    let step = VolumeStep::Restore { name: name.clone(), project, may_replace: request.replace };
+    let done = repository.run(task, Some((node, step))).await;
+    done.map_err(|why| Problem::conflict(format!("can't restore volume {name} on {node}: {why}")))?;
+    let from = CopyBackup { backup: plan.id.clone(), series: item.series.clone(), at: snapshot.at };
+    let mut volume = restore.record(&context, &caller, is_same.then_some(from)).await?;
+    volume.warning = volume.warning.or(warning);
+    Ok(Json(BackupRestored { volume, snapshot: snapshot.into() }))
+}

@@ -1,0 +1,167 @@
+//! The messages of the backup worker, and how it is run. It is a child process of a server, an agent
+//! or the command line, since its library can neither be cancelled nor survive damaged data.
+//!
+//! Its standard input begins with the job, and its standard error has the result. If the repository
+//! is a directory of another host, the rest of its input and its output are connected to a worker
+//! there. It stops when its input ends, so also when its parent is killed.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use bytes::{Bytes, BytesMut};
+use orch_model::backup::{BackupItem, BackupRetention, BackupSnapshot, S3Location};
+use orch_model::time::{Millis, Timestamp};
+use orch_model::volume::VolumeIdentity;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+
+use crate::limits::SESSION_CHUNK_BYTES;
+use crate::{pack, unpack};
+
+/// The argument that makes the program a worker.
+pub const WORKER_COMMAND: &str = "backup-worker";
+/// The files of a cluster's backup.
+pub const CLUSTER_FILES: [&str; 2] = ["cluster.snap", "keyring"];
+/// A worker's result. Internal.
+pub const WORKER_REPLY_BYTES_MAX: usize = 256 << 20;
+
+/// What the cluster keeps sealed.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct RepositoryCredentials {
+    /// restic's master key, as JSON. Unlike the password, it opens no other repository.
+    pub key: String,
+    /// S3's access key ID and secret access key.
+    pub s3: Option<(String, String)>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum RepositoryLocation {
+    S3(S3Location),
+    Directory(PathBuf),
+    /// Behind standard input and output.
+    Relayed,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct WorkerJob {
+    pub location: RepositoryLocation,
+    pub credentials: RepositoryCredentials,
+    pub task: WorkerTask,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum WorkerTask {
+    /// Answers the requests of another worker for a directory.
+    Serve,
+    /// Like `List`, without the key.
+    Open { password: String, may_create: bool },
+    /// Returns the key and the snapshots.
+    List,
+    /// Checks that a snapshot can be written.
+    Check,
+    /// Saves a directory for each item.
+    SaveVolumes(BackupSnapshot, Vec<PathBuf>),
+    /// Saves the [`CLUSTER_FILES`].
+    SaveCluster(BackupSnapshot, [Bytes; 2]),
+    /// Restores an item, under its name, into an empty directory.
+    Restore { snapshot: String, item: BackupItem, into: PathBuf },
+    /// Removes the expired snapshots of a backup, and the data that only they have.
+    Expire { backup: String, retention: BackupRetention, current: BTreeSet<String>, now: Timestamp },
+    /// The same for one snapshot.
+    Forget(String),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct WorkerReply {
+    pub key: String,
+    /// Those that orch has made, newest first; or the new one.
+    pub snapshots: Vec<BackupSnapshot>,
+    /// Snapshots that can't be read.
+    pub damaged: u64,
+    pub uploaded_bytes: u64,
+    pub pause: Millis,
+    pub warning: Option<String>,
+}
+
+impl WorkerReply {
+    /// With a damaged snapshot, the last one is not known.
+    pub fn check_complete(&self, is_chosen: bool) -> Result<(), String> {
+        if self.damaged == 0 || is_chosen {
+            return Ok(());
+        }
+        Err("a snapshot is damaged, and may be the last one; choose one with --snapshot".to_owned())
+    }
+}
+
+/// The request of a session. The agent adds the directories of volumes to the task.
+#[derive(Serialize, Deserialize)]
+pub struct AgentBackupJob {
+    pub job: WorkerJob,
+    pub volumes: VolumeStep,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum VolumeStep {
+    None,
+    /// With the identity of each item; without a pause, there is no copy.
+    Save {
+        identities: Vec<VolumeIdentity>,
+        max_pause: Option<Millis>,
+    },
+    Restore {
+        name: String,
+        project: String,
+        may_replace: bool,
+    },
+}
+
+/// Returns when the worker has exited; the end of `input` makes it do so.
+pub async fn run_worker(
+    job: WorkerJob,
+    mut input: mpsc::Receiver<Bytes>,
+    output: mpsc::Sender<Bytes>,
+) -> Result<WorkerReply, String> {
+    let packed = pack(&job).map_err(|error| error.to_string())?;
+    drop(job);
+    let mut command = tokio::process::Command::new("/proc/self/exe");
+    command.arg0("orch").arg(WORKER_COMMAND).process_group(0);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let failed = |error: std::io::Error| format!("can't run the backup worker: {error}");
+    let mut child = command.spawn().map_err(failed)?;
+    let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
+    let ((mut stdin, mut stdout), stderr) = pipes.ok_or("the backup worker has no pipes")?;
+    let write = async move {
+        stdin.write_u64(packed.len() as u64).await?;
+        stdin.write_all(&packed).await?;
+        drop(packed);
+        while let Some(chunk) = input.recv().await {
+            stdin.write_all(&chunk).await?;
+        }
+        std::io::Result::Ok(())
+    };
+    let read = async move {
+        let mut chunk = BytesMut::with_capacity(SESSION_CHUNK_BYTES);
+        while stdout.read_buf(&mut chunk).await.is_ok_and(|length| length > 0)
+            && output.send(chunk.split().freeze()).await.is_ok()
+        {
+            chunk.reserve(SESSION_CHUNK_BYTES);
+        }
+    };
+    let relay = async {
+        // The worker's result says why a pipe was closed.
+        let _ = tokio::join!(write, read);
+        std::future::pending().await
+    };
+    let (mut stderr, mut result) = (stderr.take(WORKER_REPLY_BYTES_MAX as u64), Vec::new());
+    tokio::select! {
+        done = stderr.read_to_end(&mut result) => drop(done.map_err(failed)?),
+        () = relay => {}
+    }
+    drop(stderr);
+    let status = child.wait().await.map_err(failed)?;
+    unpack(&result).map_err(|_| {
+        format!("the backup worker has ended without a result ({status}); check the host's memory")
+    })?
+}

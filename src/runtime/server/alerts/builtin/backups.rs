@@ -1,0 +1,30 @@
+//! Rules on backups.
+
+use super::condition::{Condition, RuleInput};
+use crate::model::backup::BackupPlan;
+
+pub(super) fn failed(input: &RuleInput) -> Vec<Condition> {
+    each_backup(input, &|plan| Some(format!("has failed: {}", plan.failure()?)))
+}
+
+pub(super) fn late(input: &RuleInput) -> Vec<Condition> {
+    each_backup(input, &|plan| {
+        let what = if plan.is_paused { "is paused" } else { "is late" };
+        Some(format!("{what}: a run was due at {}", plan.late_since(input.now)?.to_rfc3339()))
+    })
+}
+
+fn each_backup(
+    input: &RuleInput,
+    problem: &dyn Fn(&BackupPlan) -> Option<String>,
+) -> Vec<Condition> {
+    let each = input.state.backup_plans().all().filter_map(|plan| {
+        let (id, problem) = (&plan.id, problem(plan)?);
+        Some(Condition::of_project(&id.project).with("backup", id.name.as_str()).describe(
+            &format!("backup {id} {problem}"),
+            &format!("Remove the cause, then: {}", id.command("run")),
+            &id.command("status"),
+        ))
+    });
+    each.collect()
+}

@@ -1,0 +1,62 @@
+//! Runs the command that precedes a backup in the replicas of a job.
+
+use crate::SessionOpener;
+use crate::model::allocation::AllocStatus;
+use crate::model::name::JobId;
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::session_request::Kind;
+use crate::rpc::v1::{ExecRequest, SessionRequest};
+use crate::state::State;
+
+/// The end of the error output that is reported.
+const OUTPUT_BYTES: usize = 300;
+
+/// One for the first task with a volume of each replica. Without the command, its last dump would be
+/// saved as if it were new.
+pub(super) fn requests(
+    state: &State,
+    job: &JobId,
+    command: &str,
+) -> Result<Vec<SessionRequest>, String> {
+    let running = state.live_of(job).filter(|alloc| alloc.status == AllocStatus::Running);
+    let all = Vec::from_iter(running.filter_map(|alloc| {
+        let task = state.spec_of(alloc)?.tasks.iter().min_by_key(|task| task.volumes.is_empty())?;
+        let command = ["sh", "-ec", command].map(str::to_owned).into();
+        Some(SessionRequest {
+            node: alloc.node.to_string(),
+            alloc: alloc.id.0,
+            task: task.name.to_string(),
+            kind: Some(Kind::Exec(ExecRequest { command, ..ExecRequest::default() })),
+        })
+    }));
+    if all.len() < state.job(job).map_or(1, |job| job.replicas().max(1)) as usize {
+        return Err(format!("a replica is not running; see: orch status {job}"));
+    }
+    Ok(all)
+}
+
+pub(super) async fn run(agents: &dyn SessionOpener, request: SessionRequest) -> Result<(), String> {
+    let node = request.node.clone();
+    let mut session = agents.open(request).await.map_err(|error| error.to_string())?;
+    let mut output = Vec::new();
+    loop {
+        match session.from.recv().await.and_then(|frame| frame.frame) {
+            Some(Frame::Stderr(chunk)) => {
+                output.extend(chunk);
+                output.drain(..output.len().saturating_sub(OUTPUT_BYTES));
+            }
+            Some(Frame::Exit(exit)) if exit.code == 0 => return Ok(()),
+            Some(Frame::Exit(exit)) => {
+                let why = format!(
+                    "exit code {} on {node}: {}",
+                    exit.code,
+                    String::from_utf8_lossy(&output)
+                );
+                return Err(why.trim_end_matches([':', ' ', '\n']).to_owned());
+            }
+            Some(Frame::Error(error)) => return Err(error.message),
+            None => return Err(format!("the connection to {node} was lost")),
+            Some(_) => {}
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! One run of a backup. A volume that fails does not keep others from being saved, but nothing
+//! expires after a run with an error.
+
+use std::collections::BTreeSet;
+
+use futures::StreamExt as _;
+
+use super::{BackupController, BackupRepository, before};
+use crate::limits::{BACKUP_ERRORS_KEPT, BACKUP_TEXT_BYTES_MAX};
+use crate::model::backup::{
+    BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot,
+    BackupTarget, CopyBackup,
+};
+use crate::model::name::{JobId, NodeName};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
+use crate::rpc::v1::VolumeRequest;
+use crate::state::backups::{BackupAction, BackupSource, SavedCopy, consistency_groups};
+use crate::volumes::{found_volume, list};
+
+/// Groups of volumes that a run saves at a time.
+const GROUPS_IN_FLIGHT: usize = 2;
+
+struct BackupAttempt<'a> {
+    controller: &'a BackupController,
+    repository: BackupRepository<'a>,
+    plan: &'a BackupPlan,
+    run: u64,
+}
+
+/// The series that were saved, and a node that has reached the repository.
+type SavedSeries = (BTreeSet<String>, Option<NodeName>);
+
+fn one_line(text: &str) -> String {
+    text[..text.floor_char_boundary(BACKUP_TEXT_BYTES_MAX)].replace(char::is_control, " ")
+}
+
+fn add_error(report: &mut BackupReport, error: &str) {
+    tracing::warn!(error, "a backup has failed");
+    report.errors.push(one_line(error));
+    report.errors.truncate(BACKUP_ERRORS_KEPT);
+}
+
+fn add_snapshot(report: &mut BackupReport, reply: &WorkerReply) {
+    for snapshot in &reply.snapshots {
+        report.saved += snapshot.items.len() as u64;
+        report.bytes = report.bytes.saturating_add(snapshot.bytes);
+    }
+    report.uploaded_bytes = report.uploaded_bytes.saturating_add(reply.uploaded_bytes);
+    report.longest_pause = report.longest_pause.max(reply.pause);
+}
+
+pub(super) async fn run(
+    controller: &BackupController,
+    plan: &BackupPlan,
+    run: u64,
+) -> BackupReport {
+    let (mut report, limit) = (BackupReport::default(), plan.spec.timeout);
+    let work = async {
+        let repository = BackupRepository::of(plan, &controller.agents, &controller.vault).await?;
+        BackupAttempt { controller, repository, plan, run }.run(&mut report).await
+    };
+    match tokio::time::timeout(limit.as_duration(), work).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => add_error(&mut report, &error),
+        Err(_) => add_error(&mut report, &format!("timed out after {limit}; raise --timeout")),
+    }
+    report
+}
+
+impl BackupAttempt<'_> {
+    async fn run(&self, report: &mut BackupReport) -> Result<(), String> {
+        let (spec, now) = (&self.plan.spec, self.controller.vault.consensus().state_time());
+        // No job is paused for a target that does not work.
+        self.repository.run(WorkerTask::Check, None).await?;
+        let (current, mut node) = match spec.scope {
+            BackupScope::Cluster => self.save_cluster(report).await?,
+            BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
+        };
+        if !report.errors.is_empty() || current.is_empty() {
+            return Ok(());
+        }
+        if let (Some(node), BackupTarget::Directory { node: own, .. }) = (&mut node, &spec.target) {
+            node.clone_from(own);
+        }
+        // It may have been raised during the run.
+        let retention =
+            self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
+        let (backup, retention) = (self.plan.id.to_string(), retention.ok_or("cancelled")?);
+        let task = WorkerTask::Expire { backup, retention, current, now };
+        let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
+        let reply = reply.map_err(|why| format!("saved, but can't remove old snapshots: {why}"))?;
+        report.warning = reply.warning.as_deref().map(one_line);
+        Ok(())
+    }
+
+    fn new_snapshot(&self, host: &str) -> BackupSnapshot {
+        let (backup, at) =
+            (self.plan.id.to_string(), self.controller.vault.consensus().state_time());
+        BackupSnapshot { backup, at, host: host.to_owned(), ..BackupSnapshot::default() }
+    }
+
+    async fn save_cluster(&self, report: &mut BackupReport) -> Result<SavedSeries, String> {
+        let vault = &self.controller.vault;
+        let mut snapshot = self.new_snapshot(vault.consensus().me().name.as_str());
+        let state = self.controller.state();
+        let keyring =
+            vault.keyring_with(state.secrets().keys()).await.map_err(|error| error.to_string())?;
+        let series = state.cluster_series();
+        snapshot.items.push(BackupItem {
+            kind: BackupItemKind::Cluster,
+            project: self.plan.id.project.clone(),
+            name: "cluster".to_owned(),
+            series: series.clone(),
+        });
+        let file = vault.consensus().env().offload.run(move || {
+            let mut file = Vec::new();
+            orch_backup::write(&state, &mut file).map(|_| file).map_err(|error| error.to_string())
+        });
+        let file = file.await.map_err(|error| error.to_string())??;
+        let files = [file.into(), keyring.to_text().to_string().into()];
+        add_snapshot(
+            report,
+            &self.repository.run(WorkerTask::SaveCluster(snapshot, files), None).await?,
+        );
+        Ok(([series].into(), None))
+    }
+
+    /// Returns the jobs whose command has failed.
+    async fn run_commands(&self, report: &mut BackupReport) -> BTreeSet<&JobId> {
+        let mut failed = BTreeSet::new();
+        for (job, command) in &self.plan.spec.before {
+            let requests = before::requests(&self.controller.state(), job, command);
+            let run = async {
+                for request in requests? {
+                    before::run(&self.repository, request).await?;
+                }
+                Ok::<_, String>(())
+            };
+            if let Err(why) = run.await {
+                add_error(
+                    report,
+                    &format!("--before of {job} failed, so its volumes were not saved: {why}"),
+                );
+                failed.insert(job);
+            }
+        }
+        failed
+    }
+
+    async fn save_volumes(&self, report: &mut BackupReport) -> Result<SavedSeries, String> {
+        let failed = self.run_commands(report).await;
+        let (mut tried, mut series) = (BTreeSet::new(), SavedSeries::default());
+        // A further round saves the copies that have moved meanwhile.
+        loop {
+            let mut groups = consistency_groups(self.controller.state().backup_sources(self.plan));
+            groups.retain(|group| {
+                let before = tried.len();
+                tried.extend(group.iter().map(|one| (one.volume.clone(), one.copy.clone())));
+                let mut writers = group.iter().flat_map(|one| &one.writers);
+                tried.len() > before && !writers.any(|(job, _)| failed.contains(job))
+            });
+            if groups.is_empty() {
+                break;
+            }
+            let each =
+                groups.into_iter().map(|group| async { (self.save_group(&group).await, group) });
+            let mut results =
+                futures::stream::iter(Vec::from_iter(each)).buffer_unordered(GROUPS_IN_FLIGHT);
+            while let Some((result, group)) = results.next().await {
+                let node = &group[0].copy.node;
+                match result {
+                    Ok(None) => {}
+                    Ok(Some((reply, saved))) => {
+                        add_snapshot(report, &reply);
+                        series.0.extend(saved.iter().map(|one| one.backup.series.clone()));
+                        series.1 = Some(node.clone());
+                        self.record(report.clone(), saved).await?;
+                    }
+                    Err(why) => {
+                        let names = Vec::from_iter(group.iter().map(BackupSource::name)).join(", ");
+                        add_error(report, &format!("volume {names} on {node}: {why}"));
+                    }
+                }
+            }
+        }
+        for name in &self.plan.spec.volumes {
+            if !tried.iter().any(|(id, _)| id.name == *name) {
+                add_error(report, &format!("volume {name} not found; see: orch volume ls"));
+            }
+        }
+        if let Some(node) = self.controller.state().volumes().awaited().get_min() {
+            return Err(format!(
+                "node {node} has not listed its volumes; start its agent, or remove it"
+            ));
+        }
+        if series.0.is_empty()
+            && report.errors.is_empty()
+            && self.plan.spec.scope == BackupScope::Project
+        {
+            let project = &self.plan.id.project;
+            return Err(format!("project {project} has no volume to save; see: orch volume ls"));
+        }
+        Ok(series)
+    }
+
+    async fn record(&self, report: BackupReport, saved: Vec<SavedCopy>) -> Result<(), String> {
+        let command = BackupAction::Report { run: self.run, report, saved, has_ended: false }
+            .on(&self.plan.id);
+        let proposed = self.controller.vault.consensus().propose(command.into()).await;
+        proposed.map(drop).map_err(|error| format!("can't record its progress: {error}"))
+    }
+
+    /// The copy as its node has it now; none if it has moved, or was removed.
+    async fn inspect(
+        &self,
+        source: &BackupSource,
+        snapshot: &BackupSnapshot,
+    ) -> Result<Option<SavedCopy>, String> {
+        let (BackupSource { volume, copy, project, .. }, name) = (source, source.name());
+        let state = self.controller.state();
+        let record = state.volumes().get(volume).and_then(|one| one.copies.get(copy));
+        let Some(record) = record else { return Ok(None) };
+        let request = VolumeRequest {
+            name: name.clone(),
+            process: volume.is_process,
+            ..VolumeRequest::default()
+        };
+        let listed = list(&self.repository, &copy.node, request).await?;
+        let missing = || format!("missing or replaced; see: orch volume status {name}");
+        let found =
+            listed.into_iter().find(|one| one.process == volume.is_process).ok_or_else(missing)?;
+        // As for tasks, owning a name gives no access to a volume that was made for others.
+        let claim = state.ownership().get(&ClusterName::new(NameKind::Volume, &volume.name));
+        if self.plan.spec.scope == BackupScope::Project
+            && !volume.is_process
+            && claim.is_some_and(|claim| {
+                !claim.includes_existing && claim.owner.as_str() != found.owner
+            })
+        {
+            return Err(format!(
+                "it was not made for project {project}; see: orch project claim --help"
+            ));
+        }
+        let identity = found_volume(found, project.clone()).identity;
+        if record.is_replaced_by(&identity) {
+            return Err(missing());
+        }
+        let known = record.series().or(identity.id());
+        let backup = CopyBackup {
+            backup: self.plan.id.clone(),
+            series: known.map_or_else(|| format!("{:016x}", crate::clock::random()), str::to_owned),
+            at: snapshot.at,
+        };
+        Ok(Some(SavedCopy { volume: volume.clone(), copy: copy.clone(), identity, backup }))
+    }
+
+    async fn save_group(
+        &self,
+        group: &[BackupSource],
+    ) -> Result<Option<(WorkerReply, Vec<SavedCopy>)>, String> {
+        let node = &group[0].copy.node;
+        let (mut snapshot, mut saved) = (self.new_snapshot(node.as_str()), Vec::new());
+        for source in group {
+            let Some(one) = self.inspect(source, &snapshot).await? else { continue };
+            let kind = if source.volume.is_process {
+                BackupItemKind::ProcessVolume
+            } else {
+                BackupItemKind::Volume
+            };
+            let (project, series) = (source.project.clone(), one.backup.series.clone());
+            snapshot.items.push(BackupItem { kind, project, name: source.name(), series });
+            saved.push(one);
+        }
+        if saved.is_empty() {
+            return Ok(None);
+        }
+        let identities = saved.iter().map(|one| one.identity.clone()).collect();
+        let step = VolumeStep::Save { identities, max_pause: self.plan.spec.max_pause };
+        let task = WorkerTask::SaveVolumes(snapshot, Vec::new());
+        let reply = self.repository.run(task, Some((node, step))).await?;
+        Ok(Some((reply, saved)))
+    }
+}

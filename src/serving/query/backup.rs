@@ -1,0 +1,221 @@
+//! Backups as the API shows them, and which snapshot a restore takes.
+
+use std::collections::BTreeSet;
+
+use crate::model::backup::{
+    BackupItem, BackupPlan, BackupRun, BackupScope, BackupSnapshot, BackupSpec, BackupTarget,
+};
+use crate::model::job::{JobKind, MountOptions, VolumeSource};
+use crate::model::schedule::Recurrence;
+use crate::model::time::Timestamp;
+use crate::model::volume::VolumeId;
+use crate::state::backups::BackupSource;
+use crate::state::{Job, State};
+use crate::view::backup::{
+    BackupRow, BackupRunRow, BackupSettings, BackupSnapshotRow, BackupVolumeRow, RestoreBackup,
+};
+use crate::view::time::Time;
+use crate::view::volume::matches_name;
+
+/// Warnings of a backup.
+const WARNINGS_SHOWN: usize = 10;
+
+fn settings(spec: &BackupSpec) -> BackupSettings {
+    let (cron, every) = match &spec.schedule.times {
+        Recurrence::Cron(cron) => (Some(cron.to_string()), None),
+        Recurrence::Every { period, .. } => (None, Some(period.to_string())),
+    };
+    BackupSettings {
+        to: spec.target.to_string(),
+        region: match &spec.target {
+            BackupTarget::S3(location) => Some(location.region.clone()),
+            BackupTarget::Directory { .. } => None,
+        },
+        cluster: spec.scope == BackupScope::Cluster,
+        all_projects: spec.scope == BackupScope::AllProjects,
+        volumes: spec.volumes.iter().cloned().collect(),
+        every,
+        cron,
+        zone: Some(spec.schedule.zone.to_string()),
+        keep: Some(spec.retention.keep.to_string()),
+        keep_last: Some(spec.retention.keep_last),
+        before: spec
+            .before
+            .iter()
+            .map(|(job, text)| (format!("{}/{}", job.project, job.name), text.clone()))
+            .collect(),
+        live: spec.max_pause.is_none() && spec.scope != BackupScope::Cluster,
+        max_pause: spec.max_pause.map(|max| max.to_string()),
+        timeout: Some(spec.timeout.to_string()),
+    }
+}
+
+fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> BackupRunRow {
+    let outcome = if report.errors.is_empty() { "succeeded" } else { "failed" };
+    BackupRunRow {
+        id: *id,
+        status: ended_at.map_or("running", |_| outcome).to_owned(),
+        started_at: Time(*started_at),
+        ended_at: ended_at.map(Time),
+        saved: report.saved,
+        bytes: report.bytes,
+        uploaded_bytes: report.uploaded_bytes,
+        pause_ms: report.longest_pause.0,
+        errors: report.errors.clone(),
+        warning: report.warning.clone(),
+    }
+}
+
+/// What a job may write data to that has no record as a kept copy.
+fn unsaved(job: &Job) -> Option<String> {
+    let mounts =
+        job.spec().all_tasks().flat_map(|task| task.volumes.iter().map(move |it| (task, it)));
+    let found = mounts.filter(|(_, mount)| !mount.read_only).find_map(|(task, mount)| {
+        let has_driver =
+            task.options.mounts.get(&mount.target).is_some_and(MountOptions::has_driver);
+        match &mount.source {
+            VolumeSource::Path(path) if !path.ends_with(".sock") => {
+                Some(format!("host path {path}"))
+            }
+            VolumeSource::Named(name) if has_driver => {
+                Some(format!("volume {name} (with a driver)"))
+            }
+            VolumeSource::Named(name) if job.spec().kind == JobKind::System => {
+                Some(format!("volume {name} (of a system job)"))
+            }
+            _ => None,
+        }
+    });
+    found.or_else(|| (!job.volume_nodes.is_empty()).then(|| "an anonymous volume".to_owned()))
+}
+
+fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<String> {
+    let (spec, mut all) = (&plan.spec, Vec::new());
+    if let BackupTarget::Directory { node, path } = &spec.target
+        && let Some(own) = sources.iter().find(|source| source.copy.node == *node)
+    {
+        all.push(format!(
+            "volume {} is on {node} too, so both can be lost together, unless {path} is stored elsewhere",
+            own.name()
+        ));
+    }
+    if spec.scope == BackupScope::AllProjects && sources.is_empty() {
+        all.push("there is no named volume to save yet".to_owned());
+    }
+    let jobs: Vec<_> = match spec.scope {
+        BackupScope::AllProjects if spec.volumes.is_empty() => state.jobs().collect(),
+        BackupScope::Project if spec.volumes.is_empty() => {
+            state.jobs_of(&plan.id.project).collect()
+        }
+        _ => Vec::new(),
+    };
+    let each = jobs.into_iter().filter(|(_, job)| !job.purged);
+    let each = each
+        .filter_map(|(id, job)| Some(format!("{id} has {}, which is not saved", unsaved(job)?)));
+    all.extend(each.take(WARNINGS_SHOWN));
+    all
+}
+
+pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
+    let (spec, sources) = (&plan.spec, state.backup_sources(plan));
+    let (status, message) = match (plan.failure(), plan.late_since(now)) {
+        _ if plan.is_paused => {
+            let run = plan.id.command("run");
+            (
+                "paused",
+                format!("restore what you need; when no other cluster makes this backup: {run}"),
+            )
+        }
+        (Some(error), _) => ("failed", error.clone()),
+        (None, Some(due)) => ("late", format!("a run was due at {}", due.to_rfc3339())),
+        (None, None) => (plan.last_success.map_or("pending", |_| "succeeded"), String::new()),
+    };
+    let mut volumes = Vec::from_iter(sources.iter().map(|source| BackupVolumeRow {
+        name: source.name(),
+        node: source.copy.node.to_string(),
+        last_backup_at: source.record.backup.as_ref().map(|last| Time(last.at)),
+    }));
+    volumes.sort_by_key(|volume| volume.last_backup_at);
+    BackupRow {
+        name: plan.id.name.to_string(),
+        project: plan.id.project.to_string(),
+        settings: settings(spec),
+        saves: match spec.scope {
+            _ if !spec.volumes.is_empty() => {
+                Vec::from_iter(spec.volumes.iter().cloned()).join(", ")
+            }
+            BackupScope::Cluster => "the cluster".to_owned(),
+            BackupScope::AllProjects => "all volumes".to_owned(),
+            BackupScope::Project => format!("volumes of {}", plan.id.project),
+        },
+        schedule: spec.schedule.describe(),
+        status: plan.running().map_or(status, |_| "running").to_owned(),
+        message,
+        last_success_at: plan.last_success.map(|(at, _)| Time(at)),
+        next_run_at: plan.next_run().map(|(at, _)| Time(at)),
+        runs: plan.runs.iter().map(run_row).collect(),
+        volumes,
+        warnings: warnings(state, plan, &sources),
+    }
+}
+
+pub fn snapshot_rows(state: &State, all: &[BackupSnapshot]) -> Vec<BackupSnapshotRow> {
+    let current = state.current_series();
+    let row = |one: &BackupSnapshot| BackupSnapshotRow {
+        earlier: one.items.iter().any(|item| !current.contains(&*item.series)),
+        ..one.into()
+    };
+    all.iter().map(row).collect()
+}
+
+/// What a restore takes, and the copy that it is for, if the cluster knows that.
+#[derive(Debug)]
+pub struct RestoreChoice<'c> {
+    pub snapshot: &'c BackupSnapshot,
+    pub item: &'c BackupItem,
+    pub copy: Option<BackupSource>,
+    /// Set if the volume has snapshots of an earlier copy too.
+    pub warning: Option<String>,
+}
+
+/// Never guesses between the copies of several replicas. `all` is newest first.
+pub fn choose_restore<'c>(
+    mut copies: Vec<BackupSource>,
+    all: &'c [BackupSnapshot],
+    request: &RestoreBackup,
+) -> Result<RestoreChoice<'c>, String> {
+    let named = request.snapshot.as_ref().map(|id| BackupSnapshot::find(all, id)).transpose()?;
+    let (all, typed) = (named.map_or(all, std::slice::from_ref), &request.volume);
+    let base = |item: &BackupItem| VolumeId::of_copy(&item.name, false).0.name;
+    let matches =
+        |it: &BackupItem| it.name == *typed || matches_name(&base(it), it.project.as_str(), typed);
+    let items = || all.iter().flat_map(|one| &one.items).filter(|item| matches(item));
+    let mut names = BTreeSet::from_iter(items().map(base));
+    let name = match names.take(typed) {
+        None if names.len() > 1 => {
+            return Err(format!(
+                "volume {typed} is ambiguous; use one of: {}",
+                Vec::from_iter(names).join(", ")
+            ));
+        }
+        exact => exact.or(names.pop_first()),
+    };
+    let wanted = |item: &BackupItem| matches(item) && Some(base(item)) == name;
+    copies.retain(|copy| Some(&copy.volume.name) == name.as_ref());
+    let is_of = |item: &BackupItem, copy: &BackupSource| copy.record.series() == Some(&item.series);
+    // The records may be older than the repository.
+    let newest = items().find(|item| wanted(item));
+    let own =
+        copies.first().filter(|only| copies.len() == 1 && newest.is_some_and(|it| is_of(it, only)));
+    let is_own = |item: &BackupItem| own.is_none_or(|own| is_of(item, own));
+    let (snapshot, item) = BackupSnapshot::newest(all, &|item| wanted(item) && is_own(item))
+        .map_err(|why| format!("volume {typed} {why}"))?;
+    let earlier = all.iter().find(|one| one.items.iter().any(|item| wanted(item) && !is_own(item)));
+    let warning = earlier.map(|one| {
+        let (id, at) = (one.short_id(), one.at.to_rfc3339());
+        format!("an earlier copy of {typed} was last saved at {at}; for that, add --snapshot {id}")
+    });
+    let is_only = copies.len() == 1;
+    let copy = copies.into_iter().find(|copy| is_only || is_of(item, copy));
+    Ok(RestoreChoice { snapshot, item, copy, warning })
+}

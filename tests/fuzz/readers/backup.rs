@@ -1,0 +1,14 @@
+//! The targets of backups, and the tags of their snapshots.
+
+use orch::model::backup::{BackupItem, BackupTarget};
+
+pub fn feed(data: &[u8]) {
+    // Writing adds the scheme, which could exceed the limit.
+    let text = String::from_utf8_lossy(&data[..data.len().min(300)]);
+    if let Ok(target) = text.parse::<BackupTarget>() {
+        assert_eq!(target.to_string().parse(), Ok(target));
+    }
+    if let Some(item) = BackupItem::from_tag(&text) {
+        assert_eq!(item.to_tag(), text);
+    }
+}

@@ -1,0 +1,66 @@
+//! What must fail a backup or a restore, and leave the repository and the volume intact.
+
+use super::BackupSite;
+use crate::support::SmallDisk;
+
+#[test]
+fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
+    let site = BackupSite::start();
+    let fails = |line: &str, why: &[&str]| {
+        site.run(&format!("{line}; orch backup run b")).code(1).says(why);
+    };
+    site.run("head -c 2M /dev/urandom > $V/data/f; put --before 'db=echo dump > d/dump'").ok();
+    fails("orch backup put b --before 'db=echo why >&2; exit 7'", &["exit code 7 on n1: why"]);
+    let disk = SmallDisk::mount(&site.cluster.member("n1").data_dir.join("backups"), "1m");
+    fails("orch backup put b --before db=", &["not enough free disk space", "--live"]);
+    drop(disk);
+    // Not even root can read this file.
+    let mount = "touch $V/data/bad; mount --bind /sys/class/net/lo/speed $V/data/bad";
+    for flag in ["--max-pause 30s", "--live"] {
+        let run = site.run(&format!("orch backup put b {flag} > log; {mount}; orch backup run b"));
+        site.run("umount $V/data/bad").ok();
+        run.code(1).says(&["/bad", "Invalid argument"]);
+    }
+    fails("mv $R $R.away", &["has no repository"]);
+    fails("mv -T $R.away $R; mv $R/keys keys", &["no password opens it"]);
+    let pack = site.run("mv keys $R; ls -S $R/data/*/* | head -1").ok().stdout;
+    let pack = pack.trim();
+    fails(&format!("mv {pack} pack"), &["has lost data"]);
+    assert_eq!(site.snapshots().len(), 1);
+
+    let restore = "orch backup restore b data --replace";
+    site.run(&format!("cp pack {pack}; echo damage | dd of={pack} seek=9 conv=notrunc")).ok();
+    site.run("orch stop db --wait; echo newer > $V/data/dump").ok();
+    site.run(restore).code(4).says(&["damaged data", "nothing was changed"]);
+    site.run(&format!("grep newer $V/data/dump; cp pack {pack}; {restore}")).ok();
+    site.run("grep dump $V/data/dump; [ ! -e $V/data/bad ]").ok();
+    site.run("orch backup put b --volume data --volume typo").code(1).says(&["typo not found"]);
+}
+
+#[test]
+fn locks_are_honoured_and_a_killed_agent_leaves_a_sound_repository() {
+    let mut site = BackupSite::start();
+    site.run("echo rows > $V/data/f; put --keep 0s --keep-last 1").ok();
+    site.shell.write("other", &format!("{}restic backup --stdin", site.prelude));
+    let mut other = site.shell.start("sh other");
+    site.wait("ls $R/locks | grep .");
+    site.run("orch backup run b").ok().says(&["old snapshots stay for now", "locked by process"]);
+    drop(other.0.stdin.take());
+    other.0.wait().unwrap();
+    assert_eq!(site.snapshots().len(), 2);
+
+    // The hole costs no space, and takes hours to save.
+    site.run("head -c 50M /dev/urandom > $V/data/big; truncate -s 1T $V/data/big").ok();
+    site.run("orch backup run b --detach").ok();
+    site.wait("find $R/data -size +10M | grep .");
+    site.run("orch exec db -- true; restic prune").code(1).says(&["already locked"]);
+    site.cluster.kill("n1");
+    site.wait("orch backup status b | grep 'b failed'");
+    site.wait("[ -z \"$(ls $R/locks)\" ]");
+    site.run("restic check --read-data; rm $V/data/big").ok();
+    site.cluster.start_member("n1");
+    site.wait("rmdir $V/../backups");
+    site.wait("orch backup run b");
+    site.run("restic check --read-data; restic restore latest -H n1 -t .; grep rows data/f").ok();
+    assert_eq!(site.run("find $R/data -size +10M").ok().stdout, "");
+}

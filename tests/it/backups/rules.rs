@@ -1,0 +1,79 @@
+//! Targets, expiry, and the choice of a snapshot; without a cluster.
+
+use orch::model::backup::{BackupItem, BackupRetention, BackupSnapshot, BackupTarget};
+use orch::model::time::{Millis, Timestamp};
+use orch::model::volume::{VolumeId, VolumeIdentity};
+use orch::query::backup::choose_restore;
+use orch::state::backups::BackupSource;
+use orch::state::volumes::{CopyId, VolumeCopy};
+use orch::view::backup::RestoreBackup;
+
+/// Each letter is a series of `shop_db`. The ID of a snapshot is its age.
+fn snapshots(newest_first: &str) -> Vec<BackupSnapshot> {
+    let item = |series| BackupItem::from_tag(&format!("orch-volume=shop/shop_db/{series}"));
+    let each = newest_first.split(' ').zip(0..).map(|(series, age)| BackupSnapshot {
+        id: age.to_string().repeat(8),
+        at: Timestamp(100 - age),
+        items: series.chars().filter_map(item).collect(),
+        ..BackupSnapshot::default()
+    });
+    each.collect()
+}
+
+#[test]
+fn a_snapshot_stays_while_any_of_its_volumes_needs_it() {
+    let all = snapshots("a a a ab ab c c");
+    for (keep, keep_last, now, expected) in
+        [(1, 1, 100, "246"), (4, 1, 100, "6"), (4, 3, 999, "46")]
+    {
+        let retention = BackupRetention { keep: Millis(keep), keep_last };
+        let expired = retention.expired(&all, &["a".to_owned()].into(), Timestamp(now));
+        assert_eq!(String::from_iter(expired.iter().map(|one| &one.id[..1])), expected);
+    }
+}
+
+#[test]
+fn a_restore_does_not_guess_between_copies() {
+    let copy = |series: char| {
+        let mut record = VolumeCopy::default();
+        record.identity = VolumeIdentity::assigned(&series.to_string());
+        BackupSource {
+            volume: VolumeId { name: "shop_db".into(), is_process: false },
+            copy: CopyId { node: series.to_string().parse().unwrap(), number: 0 },
+            record,
+            project: "shop".parse().unwrap(),
+            writers: Default::default(),
+        }
+    };
+    for (saved, copies, snapshot, expected) in [
+        ("a a", "", None, "00000000 for None"),
+        ("a a", "z", None, "00000000 for Some(z)"),
+        ("b a", "b", None, "00000000 for Some(b)"),
+        ("b a", "a", None, "2 different copies"),
+        ("b a", "", None, "2 different copies"),
+        ("b a", "ab", None, "2 different copies"),
+        ("b a", "ba", Some("11111111"), "11111111 for Some(a)"),
+        ("a", "a", Some(""), "ambiguous"),
+        ("", "a", None, "has no snapshot"),
+    ] {
+        let (all, snapshot) = (snapshots(saved), snapshot.map(str::to_owned));
+        let request = RestoreBackup { volume: "db".into(), snapshot, ..RestoreBackup::default() };
+        let found = match choose_restore(copies.chars().map(copy).collect(), &all, &request) {
+            Ok(one) => format!("{} for {:?}", one.snapshot.id, one.copy.map(|it| it.copy.node)),
+            Err(why) => why,
+        };
+        assert!(found.replace('"', "").contains(expected), "{saved}, {copies}: {found}");
+    }
+}
+
+#[test]
+fn targets_are_read_as_restic_writes_them() {
+    let target: BackupTarget = "s3:s3.eu-west-1.amazonaws.com/b//p/".parse().unwrap();
+    assert_eq!(target.to_string(), "s3:https://s3.eu-west-1.amazonaws.com/b/p");
+    assert!(matches!(target, BackupTarget::S3(location) if location.region == "eu-west-1"));
+    assert!(matches!("s3:/srv".parse(), Ok(BackupTarget::Directory { .. })));
+    for text in ["/srv", "n1:/", "n1:/a/../b", "s3://b/p", "s3:https://h", "s3:https://a:hush@h/b"]
+    {
+        assert!(!text.parse::<BackupTarget>().unwrap_err().contains("hush"));
+    }
+}
