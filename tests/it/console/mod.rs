@@ -206,13 +206,23 @@ fn a_node_is_drained() {
 }
 
 #[test]
-fn a_volume_is_moved() {
+fn a_volume_is_backed_up_and_moved() {
     let mut cluster = Cluster::single("process");
     cluster.run(
         "job: db\nreplicas: 1\ncommand: [sh, -c, 'seq 200000 > db/rows; exec sleep 1000']\n\
          stop_grace: 1s\nvolumes: [{ source: notes, target: db }]\n",
     );
-    cluster.agent("n2", &["--runtime", "process"]);
+    cluster.run(
+        "job: wiki\nreplicas: 1\ncommand: [sleep, '1000']\nstop_grace: 1s\n\
+         volumes: [{ source: pages, target: pages }]\n",
+    );
+    let root = cluster.path().join("targets").display().to_string();
+    let (to, password) = (format!("--to=n2:{root}/daily"), format!("{root}/password"));
+    std::fs::create_dir(&root).unwrap();
+    std::fs::write(&password, "open sesame").unwrap();
+    cluster.agent("n2", &["--runtime", "process", "--volume-root", &root]);
+    let put = ["backup", "put", "daily", &to, "--volume=pages", "--password-file", &password];
+    cluster.orch(&put).ok();
     drive(&cluster, "moves", &[]);
 }
 

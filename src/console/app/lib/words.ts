@@ -14,6 +14,9 @@ export function age(now: number, then: string | number): string {
   return `${Math.floor(seconds / size)}${unit}`;
 }
 
+export const backupAge = (now: number, at?: string | null) =>
+  at ? `${age(now, at)} ago` : 'never';
+
 /** How long something took, to two units: `850ms`, `42s`, `1m 05s`, `3h 20m`. */
 export function span(from: string | number, to: string | number): string {
   const ms = Math.max(0, new Date(to).getTime() - new Date(from).getTime());

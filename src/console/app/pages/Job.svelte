@@ -7,7 +7,7 @@
   import { controlAll, inputs, start } from '../lib/runs';
   import { range } from '../lib/range.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, count, jobName, jobPath, localTimes, sourcePath } from '../lib/words';
+  import { age, backupAge, count, jobName, jobPath, localTimes, sourcePath } from '../lib/words';
   import Command from '../parts/Command.svelte';
   import Deployment from '../parts/Deployment.svelte';
   import EventSearch from '../parts/EventSearch.svelte';
@@ -136,10 +136,12 @@
         </p>
         {#each problems ?? [] as problem, index (index)}<p class="callout">{problem}</p>{/each}
       {/each}
-      {#each status.volumes ?? [] as { name, node, status: state }, index (index)}
+      {#each status.volumes ?? [] as { name, node, status: state, last_backup_at }, index (index)}
         <p>
           <a href="/ui/volumes?find={encodeURIComponent(name)}">Volume {name}</a>
-          <span class="quiet">on {node}, {state.replace('_', ' ')}</span>
+          <span class="quiet">
+            on {node}, {state.replace('_', ' ')}, last backup: {backupAge(now.ms, last_backup_at)}
+          </span>
         </p>
       {/each}
       {#each status.warnings ?? [] as warning, index (index)}

@@ -3,11 +3,13 @@
   import { type Schemas, send } from '../lib/api';
   import type { Action } from '../lib/ask.svelte';
   import { startMove } from '../lib/moves';
+  import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
   import { Resource, download, list, listPages } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
-  import { bytes, flags, localTimes, nodePath, quoted } from '../lib/words';
+  import { backupAge, bytes, flags, localTimes, nodePath, quoted } from '../lib/words';
   import ActionButton from '../parts/ActionButton.svelte';
+  import Backups from '../parts/Backups.svelte';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
   import Loaded from '../parts/Loaded.svelte';
@@ -137,6 +139,7 @@
           { title: 'Node', value: (row) => row.node },
           { title: 'State', value: (row) => Number(row.in_use), wide: true },
           { title: 'Jobs', wide: true },
+          { title: 'Last backup', value: (row) => row.record?.last_backup_at ?? '', wide: true },
           { title: 'Size', value: (row) => row.size ?? -1, number: true, wide: true },
           { title: 'Actions', number: true },
         ]}
@@ -144,6 +147,8 @@
         {#snippet cells(row: Row)}
           <!-- The list of moves has its progress, and cancels it. -->
           {@const isIncomplete = row.record?.status === 'incomplete'}
+          {@const savedAt = row.record?.last_backup_at}
+          {@const needsBackup = row.record && !row.record.disposable && !isInactive(row)}
           <td>
             {row.name} <span class="quiet">{row.target}</span>
             {#if row.record?.warning && !isIncomplete}
@@ -173,6 +178,7 @@
                 {job}
               </a>{:else}–{/each}
           </td>
+          <td class="wide">{savedAt || needsBackup ? backupAge(now.ms, savedAt) : '–'}</td>
           <td class="number wide">{typeof row.size === 'number' ? bytes(row.size) : '–'}</td>
           <td class="number">
             {#if row.record?.status === 'present' && !row.record.disposable && (nodes.data || nodes.problem)}
@@ -191,6 +197,7 @@
       </Table>
     {/snippet}
   </Loaded>
+  <Backups changed={() => volumes.reload()} />
   <Commands
     manual="volumes"
     commands={{

@@ -33,6 +33,7 @@
         pinned(time - 3 * HOUR_MS, time + HOUR_MS),
       );
     }
+    if (kind === 'backup') return '/ui/volumes';
     if (kind === 'project' && project) return projectPath(project);
     if (project && job && !path) return range.link(jobPath({ project, job }));
     return node ? range.link(nodePath(node)) : undefined;

@@ -11,7 +11,7 @@
     ],
     warn: [
       '▲',
-      'pending degraded unstable paused suspect retrying notice learner rolled_back out_of_sync drifted held suspended orphaned',
+      'pending degraded unstable paused suspect retrying notice learner rolled_back out_of_sync drifted held suspended orphaned late',
     ],
     bad: ['✕', 'failed failing lost unhealthy unreachable aborted firing reverted blocked'],
     quiet: ['■', 'stopped superseded left cancelled waiting inactive completed outdated discarded'],

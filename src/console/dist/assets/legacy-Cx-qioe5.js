@@ -1,1 +1,0 @@
-import{xn as e}from"./index-BcAjPCgW.js";e();

@@ -1,0 +1,1 @@
+import{Sn as e}from"./index-DNtj8kpf.js";e();
