@@ -98,6 +98,8 @@ pub struct BackupPlan {
     pub created_at: Timestamp,
     /// It comes from a snapshot, or has found earlier ones of its name: another cluster may still write to its target.
     pub is_paused: bool,
+    /// The log index at which a restore found damaged data. Runs read all data until one succeeds.
+    pub damaged_at: Option<u64>,
     /// Newest first.
     pub runs: Vec<BackupRun>,
     /// The start and the duration of the last run without an error.
@@ -135,6 +137,8 @@ pub struct CopyBackup {
     /// See [`BackupItem::series`].
     pub series: String,
     pub at: Timestamp,
+    /// The copy was made from it.
+    pub is_restored: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]

@@ -271,8 +271,9 @@ pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: 
         if *project == ProjectName::default() { String::new() } else { format!(" -p {project}") };
     let to = if is_on_node { node.as_str() } else { "NODE" };
     format!(
-        "restore it with: orch volume restore {name} FILE --node {to}{project}; or start without \
-         its data: orch volume reset {name} --node {node}{project}"
+        "restore it with: orch volume restore {name} FILE --node {to}{project}; or: orch backup \
+         restore BACKUP {name} --node {to}; or start without its data: \
+         orch volume reset {name} --node {node}{project}"
     )
 }
 

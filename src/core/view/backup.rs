@@ -119,6 +119,10 @@ pub struct BackupVolumeRow {
     pub node: String,
     /// When any backup last saved it.
     pub last_backup_at: Option<Time>,
+    /// That backup, if it is another.
+    pub saved_by: Option<String>,
+    /// As in the list of volumes.
+    pub status: String,
 }
 
 /// The outcome of a write.

@@ -13,7 +13,7 @@ pub struct EventRow {
     /// When it was applied.
     pub at: Time,
     /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-    /// `access`, `alert`, `anomaly`, `pool`, `source`, `time` or `restored`.
+    /// `access`, `alert`, `anomaly`, `pool`, `source`, `volume`, `backup`, `time` or `restored`.
     pub kind: String,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,

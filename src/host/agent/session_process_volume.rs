@@ -120,7 +120,7 @@ impl AgentSession {
         let work = spawn_blocking(move || {
             let _held = (locks, suspensions);
             let _paused =
-                tasks.iter().map(|key| runtime.pause(key)).collect::<io::Result<Vec<_>>>()?;
+                tasks.iter().map(|key| runtime.pause(key, None)).collect::<io::Result<Vec<_>>>()?;
             let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
             volume_directory::write(&origin, &runtime.volumes.path(&origin.name), to)
         });

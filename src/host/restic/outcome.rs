@@ -6,10 +6,11 @@ use std::io;
 use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
+use orch_rpc::backup::DAMAGED_DATA;
 use rustic_core::RusticError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-pub(crate) const CHECK: &str = "check the repository with: restic check --read-data";
+pub(crate) const CHECK: &str = "see \"A damaged repository\" in orch help scheduled-backups";
 
 static FAILURE: OnceLock<String> = OnceLock::new();
 
@@ -25,8 +26,10 @@ pub(crate) fn check() -> io::Result<()> {
 /// The failures of the store are reported by `fail`, so this is about the repository's contents.
 pub(crate) fn library_error(error: impl AsRef<RusticError>) -> io::Error {
     let text = error.as_ref().display_log();
+    let kind = if text.contains("cryptographic") { DAMAGED_DATA } else { "repository" };
+    let text = text.split(" (kind: ").next().unwrap_or_default();
     let text = Vec::from_iter(text.trim_start_matches("Error: ").split_whitespace()).join(" ");
-    io::Error::other(format!("{text}; {CHECK}"))
+    io::Error::other(format!("{kind}: {text}; {CHECK}"))
 }
 
 struct WarningLogger;
@@ -54,7 +57,7 @@ pub(crate) fn supervise<T: Send + 'static>(
     log::set_max_level(log::LevelFilter::Warn);
     std::panic::set_hook(Box::new(|panic| match panic.payload_as_str().unwrap_or_default() {
         text if text.contains("StorageFull") => fail("not enough free disk space; free some"),
-        text if text.contains("Cryptography") => fail(format!("damaged data; {CHECK}")),
+        text if text.contains("Cryptography") => fail(format!("{DAMAGED_DATA}; {CHECK}")),
         text => fail(format!("{text:.300}; {CHECK}")),
     }));
     let (done, results) = mpsc::channel();

@@ -10,7 +10,7 @@ use orch_model::time::Timestamp;
 use orch_rpc::backup::{WorkerReply, WorkerTask};
 use rustic_core::repofile::{IndexFile, SnapshotFile, SnapshotId};
 use rustic_core::{
-    ConfigOptions, Credentials, KeyOptions, OpenStatus, PruneOptions, Repository,
+    ConfigOptions, Credentials, KeyOptions, LimitOption, OpenStatus, PruneOptions, Repository,
     RepositoryBackends, RepositoryOptions,
 };
 use sha2::{Digest as _, Sha256};
@@ -43,9 +43,9 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
         WorkerTask::List | WorkerTask::Open { .. } => {
             reply = WorkerReply { key: serde_json::to_string(&key)?, ..list(store, &repository)? };
         }
-        WorkerTask::Check => {
+        WorkerTask::Check { read_data } => {
             lock(false, LOCK_TIMEOUT)?;
-            check(store, &repository)?;
+            check(store, &repository, read_data)?;
         }
         WorkerTask::SaveVolumes(snapshot, directories) => {
             lock(false, SAVE_LOCK_TIMEOUT)?;
@@ -151,11 +151,14 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerRe
 }
 
 /// A new snapshot refers to all data that the index has, and needs a key file to be restored.
-fn check(store: &SharedStore, repository: &OpenRepository) -> io::Result<()> {
+fn check(store: &SharedStore, repository: &OpenRepository, read_data: bool) -> io::Result<()> {
+    let is_intact = |path: &str| {
+        let file = store.read(path, None)?.unwrap_or_default();
+        io::Result::Ok(path.ends_with(&hex::encode(Sha256::digest(file))))
+    };
     let mut has_key = false;
     for (name, _) in store.list("keys")? {
-        let file = store.read(&format!("keys/{name}"), None)?.unwrap_or_default();
-        has_key |= hex::encode(Sha256::digest(file)) == name;
+        has_key |= is_intact(&format!("keys/{name}"))?;
     }
     if !has_key {
         return Err(io::Error::other(
@@ -169,12 +172,15 @@ fn check(store: &SharedStore, repository: &OpenRepository) -> io::Result<()> {
         missing.extend(packs.map(|pack| (pack.id.to_hex().to_string(), pack.pack_size().into())));
     }
     for file in store.list("data")? {
-        missing.remove(&file);
+        let path = format!("data/{0:.2}/{0}", file.0);
+        if missing.remove(&file) && read_data && !is_intact(&path)? {
+            return Err(io::Error::other(format!("{path} is damaged; {CHECK}")));
+        }
     }
     missing.first().map_or(Ok(()), |(name, _)| {
         Err(io::Error::other(format!(
             "the repository has lost data: pack {name:.8} is missing or truncated ({} in all); \
-             check that no lifecycle rule removes files, then: restic rebuild-index",
+             {CHECK}",
             missing.len()
         )))
     })
@@ -184,8 +190,12 @@ fn check(store: &SharedStore, repository: &OpenRepository) -> io::Result<()> {
 fn remove(repository: &OpenRepository, ids: &[String]) -> io::Result<()> {
     let ids: Result<Vec<SnapshotId>, _> = ids.iter().map(|id| id.parse()).collect();
     let ids = ids.map_err(library_error)?;
-    let options = PruneOptions::default().instant_delete(true).ignore_snaps(ids.clone());
-    let plan = repository.prune_plan(&options).map_err(library_error)?;
+    let options = PruneOptions::default().instant_delete(true);
+    // Repacking needs space, which a full target only has after this.
+    let first = options.clone().ignore_snaps(ids.clone()).max_repack(LimitOption::Percentage(0));
+    let plan = repository.prune_plan(&first).map_err(library_error)?;
     repository.delete_snapshots(&ids).map_err(library_error)?;
+    repository.prune(&first, plan).map_err(library_error)?;
+    let plan = repository.prune_plan(&options).map_err(library_error)?;
     repository.prune(&options, plan).map_err(library_error)
 }

@@ -24,6 +24,8 @@ use crate::{pack, unpack};
 pub const WORKER_COMMAND: &str = "backup-worker";
 /// The files of a cluster's backup.
 pub const CLUSTER_FILES: [&str; 2] = ["cluster.snap", "keyring"];
+/// Begins the error for data that can't be decrypted.
+pub const DAMAGED_DATA: &str = "damaged data";
 /// A worker's result. Internal.
 pub const WORKER_REPLY_BYTES_MAX: usize = 256 << 20;
 
@@ -60,7 +62,7 @@ pub enum WorkerTask {
     /// Returns the key and the snapshots.
     List,
     /// Checks that a snapshot can be written.
-    Check,
+    Check { read_data: bool },
     /// Saves a directory for each item.
     SaveVolumes(BackupSnapshot, Vec<PathBuf>),
     /// Saves the [`CLUSTER_FILES`].
@@ -86,12 +88,15 @@ pub struct WorkerReply {
 }
 
 impl WorkerReply {
-    /// With a damaged snapshot, the last one is not known.
-    pub fn check_complete(&self, is_chosen: bool) -> Result<(), String> {
-        if self.damaged == 0 || is_chosen {
-            return Ok(());
-        }
-        Err("a snapshot is damaged, and may be the last one; choose one with --snapshot".to_owned())
+    /// Fails if no snapshot is chosen, and the last one is not known.
+    pub fn check_last(&self, is_chosen: bool, now: Timestamp) -> Result<(), String> {
+        let why = match self.snapshots.first() {
+            _ if is_chosen => return Ok(()),
+            _ if self.damaged > 0 => "a snapshot is damaged, and may be the last one",
+            Some(first) if first.is_ahead_of(now) => "a snapshot's time is in the future",
+            _ => return Ok(()),
+        };
+        Err(format!("{why}; choose one with --snapshot"))
     }
 }
 

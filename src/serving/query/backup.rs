@@ -66,8 +66,8 @@ fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> Ba
     }
 }
 
-/// What a job may write data to that has no record as a kept copy.
-fn unsaved(job: &Job) -> Option<String> {
+/// Something else that a job may write data to.
+fn unsaved(state: &State, job: &Job, saved: &BTreeSet<&VolumeId>) -> Option<String> {
     let mounts =
         job.spec().all_tasks().flat_map(|task| task.volumes.iter().map(move |it| (task, it)));
     let found = mounts.filter(|(_, mount)| !mount.read_only).find_map(|(task, mount)| {
@@ -86,7 +86,15 @@ fn unsaved(job: &Job) -> Option<String> {
             _ => None,
         }
     });
-    found.or_else(|| (!job.volume_nodes.is_empty()).then(|| "an anonymous volume".to_owned()))
+    let of_others = state.volume_uses(job.spec()).into_iter().find(|one| {
+        let has_data =
+            state.volumes().get(&one.id).is_some_and(|it| it.kept_copies().next().is_some());
+        one.writes && has_data && !saved.contains(&one.id)
+    });
+    found
+        .or(of_others
+            .map(|one| format!("volume {} (of another project, or of a preview)", one.id.name)))
+        .or_else(|| (!job.volume_nodes.is_empty()).then(|| "an anonymous volume".to_owned()))
 }
 
 fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<String> {
@@ -99,6 +107,11 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
             own.name()
         ));
     }
+    all.extend(
+        plan.damaged_at.map(|_| {
+            "a restore has found damaged data, so the next run reads all of it".to_owned()
+        }),
+    );
     if spec.scope == BackupScope::AllProjects && sources.is_empty() {
         all.push("there is no named volume to save yet".to_owned());
     }
@@ -109,9 +122,11 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
         }
         _ => Vec::new(),
     };
+    let saved = sources.iter().map(|source| &source.volume).collect();
     let each = jobs.into_iter().filter(|(_, job)| !job.purged);
-    let each = each
-        .filter_map(|(id, job)| Some(format!("{id} has {}, which is not saved", unsaved(job)?)));
+    let each = each.filter_map(|(id, job)| {
+        Some(format!("{id} has {}, which is not saved", unsaved(state, job, &saved)?))
+    });
     all.extend(each.take(WARNINGS_SHOWN));
     all
 }
@@ -130,10 +145,23 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
         (None, Some(due)) => ("late", format!("a run was due at {}", due.to_rfc3339())),
         (None, None) => (plan.last_success.map_or("pending", |_| "succeeded"), String::new()),
     };
-    let mut volumes = Vec::from_iter(sources.iter().map(|source| BackupVolumeRow {
-        name: source.name(),
-        node: source.copy.node.to_string(),
-        last_backup_at: source.record.backup.as_ref().map(|last| Time(last.at)),
+    let mut volumes = Vec::from_iter(sources.iter().map(|source| {
+        BackupVolumeRow {
+            name: source.name(),
+            node: source.copy.node.to_string(),
+            saved_by: source
+                .record
+                .backup
+                .as_ref()
+                .filter(|last| last.backup != plan.id)
+                .map(|last| last.backup.to_string()),
+            status: state
+                .volumes()
+                .get(&source.volume)
+                .map_or("", |one| state.copy_status(one, &source.copy))
+                .to_owned(),
+            last_backup_at: source.record.backup.as_ref().map(|last| Time(last.at)),
+        }
     }));
     volumes.sort_by_key(|volume| volume.last_backup_at);
     BackupRow {
@@ -216,6 +244,7 @@ pub fn choose_restore<'c>(
         format!("an earlier copy of {typed} was last saved at {at}; for that, add --snapshot {id}")
     });
     let is_only = copies.len() == 1;
-    let copy = copies.into_iter().find(|copy| is_only || is_of(item, copy));
+    let copy =
+        copies.into_iter().find(|copy| is_of(item, copy) || (is_only && copy.name() == item.name));
     Ok(RestoreChoice { snapshot, item, copy, warning })
 }

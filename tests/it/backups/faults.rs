@@ -10,7 +10,10 @@ fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
         site.run(&format!("{line}; orch backup run b")).code(1).says(why);
     };
     site.run("head -c 2M /dev/urandom > $V/data/f; put --before 'db=echo dump > d/dump'").ok();
-    fails("orch backup put b --before 'db=echo why >&2; exit 7'", &["exit code 7 on n1: why"]);
+    fails(
+        "orch backup put b --before 'db=echo why >&2; (exit 7) | cat'",
+        &["exit code 7 on n1: why"],
+    );
     let disk = SmallDisk::mount(&site.cluster.member("n1").data_dir.join("backups"), "1m");
     fails("orch backup put b --before db=", &["not enough free disk space", "--live"]);
     drop(disk);
@@ -32,7 +35,10 @@ fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
     site.run(&format!("cp pack {pack}; echo damage | dd of={pack} seek=9 conv=notrunc")).ok();
     site.run("orch stop db --wait; echo newer > $V/data/dump").ok();
     site.run(restore).code(4).says(&["damaged data", "nothing was changed"]);
-    site.run(&format!("grep newer $V/data/dump; cp pack {pack}; {restore}")).ok();
+    fails("grep newer $V/data/dump", &["is damaged", "A damaged repository"]);
+    let [first] = site.snapshots().try_into().unwrap();
+    site.run(&format!("rm {pack}; restic rebuild-index; echo dump > $V/data/dump")).ok();
+    site.run(&format!("orch backup run b; {restore} --snapshot {first}")).ok();
     site.run("grep dump $V/data/dump; [ ! -e $V/data/bad ]").ok();
     site.run("orch backup put b --volume data --volume typo").code(1).says(&["typo not found"]);
 }
@@ -63,4 +69,17 @@ fn locks_are_honoured_and_a_killed_agent_leaves_a_sound_repository() {
     site.wait("orch backup run b");
     site.run("restic check --read-data; restic restore latest -H n1 -t .; grep rows data/f").ok();
     assert_eq!(site.run("find $R/data -size +10M").ok().stdout, "");
+}
+
+#[test]
+fn removing_a_snapshot_frees_a_full_target() {
+    let site = BackupSite::start();
+    let _disk = SmallDisk::mount(&site.cluster.path().join("targets"), "8m");
+    let change = "head -c 2M /dev/urandom > $V/data/f";
+    site.run(&format!("{change}; head -c 99K /dev/urandom > $V/data/same; put")).ok();
+    site.run(&format!("for i in 1 2; do {change}; orch backup run b; done")).ok();
+    site.run("cat /dev/zero > $R/../other || truncate -s -99K $R/../other").ok();
+    site.run("echo > $V/data/new; orch backup run b").code(1).says(&["--snapshot ID"]);
+    site.run(&format!("orch backup rm b -y --snapshot {}", site.snapshots()[1])).ok();
+    site.run("orch backup run b; restic check --read-data").ok();
 }

@@ -1,6 +1,6 @@
 //! Backups of a process's volume and of the cluster, from the first one to their restore.
 
-use super::BackupSite;
+use super::{BackupSite, SERVICE};
 
 pub(super) const FILES: &str = r#"
 head -c 2M /dev/urandom > large; mkdir -p a/b a.c empty; seq 300 | (cd a/b; split -l 1)
@@ -71,6 +71,7 @@ fn the_last_backup_before_a_reset_stays() {
     site.wait("orch exec db -- grep rows d/f");
     site.run(&format!("orch backup rm b --snapshot {empty} -y; orch backup rm b -y")).ok();
     site.run("put").ok().says(&["paused"]);
+    site.run("R=$R-typo; put").code(4).says(&["has no repository"]);
     assert_eq!(site.snapshots(), [old]);
 }
 
@@ -90,10 +91,10 @@ fn permissions_are_checked_and_the_cluster_is_saved_with_its_keyring() {
     let own = site.cluster.api_address("s1");
     let s3 = "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b orch backup put b --password-file pw";
     refused(&format!("{s3} --to s3:http://{own}/b"), "only this host");
-    site.run("R=$V/../outside; ! put; [ ! -e $R ]").ok().says(&["--volume-root"]);
+    site.run("R=$V-outside; ! put; [ ! -e $R ]").ok().says(&["--volume-root"]);
 
     site.run("put --cluster; orch secret rekey; orch backup run b").ok().says(&["the cluster"]);
-    refused("orch backup rm b -y", "not found");
+    refused("orch backup rm b -y", "no backup");
     refused("orch backup run b", "keyring");
     site.run("! orch backup put c --to n2:$R --password-file pw").ok().says(&["can't share"]);
     site.run("echo x > x; orch backup put b --password-file x").code(4).says(&["wrong password"]);
@@ -103,4 +104,34 @@ fn permissions_are_checked_and_the_cluster_is_saved_with_its_keyring() {
         .ok();
     site.run("restic restore latest --target out; diff -r saved out/cluster").ok();
     site.run(&format!("grep -rl sesame {}", site.cluster.path().display())).code(1);
+}
+
+#[test]
+fn replicas_of_an_isolated_project_get_their_own_data_of_one_moment() {
+    let mut site = BackupSite::start();
+    site.prelude += "export ORCH_PROJECT=shop\n";
+    site.run("chmod 711 $V/../..; orch project create shop --isolate").ok();
+    let mount = |name| format!("{{ source: {name}, target: {name}, per_replica: true }}");
+    site.cluster.submit(&format!(
+        "{{ job: q, project: shop, replicas: 2, {SERVICE}, command: sleep 999, volumes: [{}, {}], \
+         placement: {{ prefer: [{{ 'node.name == n1': 100 }}] }} }}",
+        mount("rows"),
+        mount("wal")
+    ));
+    site.wait("for i in 0 1; do orch exec q.$i -- touch rows/$i wal/$i; done");
+    site.wait("orch status q | grep -c 'on n1, present' | grep -x 4");
+    site.run("put").ok();
+    site.run("orch backup restore b rows").code(4).says(&["2 different copies"]);
+    let second = "orch backup restore b orch-copy-1.orch-isolated-shop.rows";
+    site.run(&format!("{second} --as trial; ls $V/orch-isolated-shop.trial/1")).ok();
+    site.run(&format!("rm -r $V/orch-copy-1.*rows; {second}")).code(4).says(&["different times"]);
+
+    site.cluster.wipe("n1");
+    site.cluster.wait_for_node("n1", "lost");
+    site.run("orch node remove n1").ok();
+    for id in site.snapshots() {
+        let restore = format!("orch backup restore b $v --node n2 --snapshot {id}");
+        site.run(&format!("for v in rows wal; do {restore}; done")).ok();
+    }
+    site.wait("for i in 0 1; do orch exec q.$i -- ls rows/$i wal/$i; done");
 }

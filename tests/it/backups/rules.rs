@@ -30,6 +30,10 @@ fn a_snapshot_stays_while_any_of_its_volumes_needs_it() {
         let expired = retention.expired(&all, &["a".to_owned()].into(), Timestamp(now));
         assert_eq!(String::from_iter(expired.iter().map(|one| &one.id[..1])), expected);
     }
+    let mut all = snapshots("a a");
+    all[0].at = Timestamp(1 << 40);
+    let retention = BackupRetention { keep: Millis(0), keep_last: 1 };
+    assert!(retention.expired(&all, &Default::default(), Timestamp(999)).is_empty());
 }
 
 #[test]

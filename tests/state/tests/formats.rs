@@ -131,7 +131,12 @@ pub(super) fn later_commands() -> Vec<Command> {
         volumes: vec![volume.clone()],
     };
     let nightly = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
-    let backup = CopyBackup { backup: nightly.clone(), series: "1".into(), at: Timestamp(1) };
+    let backup = CopyBackup {
+        backup: nightly.clone(),
+        series: "1".into(),
+        is_restored: true,
+        at: Timestamp(1),
+    };
     let sealed = crate::model::certificate::RawBytes(vec![1]);
     let changes = [
         VolumeChange::RestoredFrom { node: node.clone(), volume: volume.clone(), backup },

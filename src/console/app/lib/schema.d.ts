@@ -807,6 +807,10 @@ export interface components {
             name: string;
             /** @description Its node. */
             node: string;
+            /** @description That backup, if it is another. */
+            saved_by?: string | null;
+            /** @description As in the list of volumes. */
+            status: string;
         };
         /** @description The outcome of a write. */
         BackupWritten: {
@@ -1443,7 +1447,7 @@ export interface components {
             job?: string | null;
             /**
              * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-             *     `access`, `alert`, `anomaly`, `pool`, `source`, `time` or `restored`.
+             *     `access`, `alert`, `anomaly`, `pool`, `source`, `volume`, `backup`, `time` or `restored`.
              */
             kind: string;
             /** @description Details; may be empty. */

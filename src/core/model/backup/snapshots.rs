@@ -11,6 +11,8 @@ use crate::model::validate::is_volume_name;
 
 /// Digits of an ID that are shown, as by restic.
 const SHORT_ID: usize = 8;
+/// Clocks that differ by more are wrong.
+const CLOCK_SKEW: Millis = Millis::from_secs(600);
 /// Alternatives in an error.
 const CHOICES_SHOWN: usize = 5;
 
@@ -64,6 +66,11 @@ pub struct BackupSnapshot {
 impl BackupSnapshot {
     pub fn short_id(&self) -> &str {
         self.id.get(..SHORT_ID).unwrap_or(&self.id)
+    }
+
+    /// Whether it was made with a wrong clock, so that its place among the others is not known.
+    pub fn is_ahead_of(&self, now: Timestamp) -> bool {
+        self.at.since(now) > CLOCK_SKEW
     }
 
     pub fn is_of_cluster(&self) -> bool {
@@ -122,7 +129,7 @@ impl BackupRetention {
         now: Timestamp,
     ) -> Vec<&'s BackupSnapshot> {
         let mut counts = BTreeMap::<_, u32>::new();
-        let expired = all.iter().filter(|one| {
+        let expired = all.iter().filter(|one| !one.is_ahead_of(now)).filter(|one| {
             let mut is_kept = now.since(one.at) <= self.keep;
             for BackupItem { series, .. } in &one.items {
                 let count = counts.entry(series).or_default();

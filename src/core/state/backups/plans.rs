@@ -43,6 +43,8 @@ pub enum BackupAction {
         retry: u32,
     },
     Cancel,
+    /// A restore has found damaged data, which new snapshots would refer to.
+    Damaged,
     Report {
         run: u64,
         report: BackupReport,
@@ -127,6 +129,7 @@ impl Change for BackupChange {
                     context.end_backup(&mut plan);
                 }
             }
+            BackupAction::Damaged => plan.damaged_at = Some(context.stamp.index),
             BackupAction::Reseal(from, to) if plan.sealed == *from => plan.sealed = to.clone(),
             BackupAction::Put { .. } | BackupAction::Report { .. } | BackupAction::Reseal(..) => {}
         }
@@ -152,6 +155,7 @@ impl ApplyContext<'_> {
         self.state.ensure_project(&id.project, self.stamp.at);
         self.emit_backup(id, BackupEvent::Written, "");
         let (spec, sealed) = (spec.clone(), sealed.clone());
+        let damaged_at = known.as_ref().and_then(|known| known.damaged_at);
         let is_same =
             |it: &BackupSpec| it.target.is_same(&spec.target) && it.volumes == spec.volumes;
         if let Some(known) = known.filter(|known| is_same(&known.spec)) {
@@ -163,6 +167,7 @@ impl ApplyContext<'_> {
             sealed,
             created_at: self.stamp.at,
             is_paused: !start,
+            damaged_at,
             runs: Vec::new(),
             last_success: None,
         };
@@ -184,8 +189,11 @@ impl ApplyContext<'_> {
         let Some(run) = plan.runs.first_mut() else { return };
         run.ended_at = Some(self.stamp.at);
         if let Some(error) = run.report.errors.first() {
+            // The event is its project's, and the error may be about another.
+            let error = if plan.spec.scope == BackupScope::Project { error } else { "" };
             return self.emit_backup(&plan.id, BackupEvent::Failed, error);
         }
+        plan.damaged_at = plan.damaged_at.filter(|index| *index >= run.id);
         plan.last_success = Some((run.started_at, self.stamp.at.since(run.started_at)));
         if plan.spec.scope == BackupScope::Cluster {
             self.record_backup();

@@ -29,13 +29,20 @@ impl BackupSource {
 
 impl State {
     /// None: its project was deleted, or it was restored under a name that no job has.
-    fn volume_owner(&self, id: &VolumeId, volume: &Volume) -> Option<ProjectName> {
+    fn volume_owner(
+        &self,
+        id: &VolumeId,
+        volume: &Volume,
+        asking: &ProjectName,
+    ) -> Option<ProjectName> {
         match id.name.strip_prefix(ISOLATED_VOLUME).and_then(|rest| rest.split_once('.')) {
             Some((project, _)) => project.parse().ok(),
             None if self.ownership().is_active() => {
                 let claim = self.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
                 claim.map(|claim| claim.owner.clone())
             }
+            // Any project may use it.
+            None if volume.users.keys().any(|job| job.project == *asking) => Some(asking.clone()),
             None => Some(volume.project.clone()),
         }
     }
@@ -55,7 +62,7 @@ impl State {
     pub fn backup_sources(&self, plan: &BackupPlan) -> Vec<BackupSource> {
         let (named, previews, mut all) = (&plan.spec.volumes, self.preview_parents(), Vec::new());
         for (id, volume) in self.volumes.all() {
-            let owner = self.volume_owner(id, volume);
+            let owner = self.volume_owner(id, volume, &plan.id.project);
             let is_in_scope = match plan.spec.scope {
                 BackupScope::Project => owner.as_ref() == Some(&plan.id.project),
                 BackupScope::AllProjects => !previews.contains_key(&owner.as_ref()),

@@ -120,13 +120,14 @@ impl VolumeGroup<'_> {
                 ))
             })
         };
-        let (pause, copied) = tokio::join!(self.while_paused(until_read), last_pass);
+        let (pause, copied) = tokio::join!(self.while_paused(max, until_read), last_pass);
         pause.and_then(|pause| copied.map(|_| pause))
     }
 
     /// No task starts on the volumes meanwhile.
     async fn while_paused(
         &self,
+        max: Millis,
         work: impl AsyncFnOnce(Instant) -> Result<(), SessionFailure>,
     ) -> Result<Millis, SessionFailure> {
         let mut guards = Vec::new();
@@ -157,8 +158,10 @@ impl VolumeGroup<'_> {
             (access.process_runtime()?, access.lock_tasks(&self.names, &mut guards).await);
         let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
         let since = Instant::now();
+        let deadline = Some((since + max.as_duration()).into_std());
         let _paused: Vec<_> =
-            blocking(move || tasks.iter().map(|key| runtime.pause(key)).collect()).await?;
+            blocking(move || tasks.iter().map(|key| runtime.pause(key, deadline)).collect())
+                .await?;
         work(since).await.map(|()| elapsed(since))
     }
 }

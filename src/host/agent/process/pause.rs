@@ -4,7 +4,7 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
 
@@ -29,7 +29,7 @@ pub(super) fn resume_all(tasks: &Path) -> io::Result<()> {
 
 impl ProcessRuntime {
     /// Returns when all processes of a task have stopped. Blocks.
-    pub(crate) fn pause(&self, key: &TaskKey) -> io::Result<PausedTask> {
+    pub(crate) fn pause(&self, key: &TaskKey, deadline: Option<Instant>) -> io::Result<PausedTask> {
         let dir = self.task_dir(key);
         fs::write(dir.0.join("paused"), "")?;
         let task = PausedTask(dir);
@@ -37,9 +37,12 @@ impl ProcessRuntime {
             if task.signal(Signal::STOP)? {
                 return Ok(task);
             }
+            if deadline.is_some_and(|at| at < Instant::now()) {
+                break;
+            }
             std::thread::sleep(STOP_INTERVAL);
         }
-        Err(io::Error::other("a process does not stop"))
+        Err(io::Error::other("a process does not stop in time"))
     }
 }
 

@@ -4,12 +4,15 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use orch_env::disk::sync_directory;
 
 use super::{FILE_BYTES_MAX, FileStore, StoreReply, StoreRequest};
 
 const DIRECTORIES: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
+const TEMPORARY: &str = ".orch-upload-";
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
 pub(super) struct DirectoryStore(pub(super) PathBuf);
 
@@ -40,18 +43,37 @@ fn create_directory(path: &Path) -> io::Result<()> {
 }
 
 impl DirectoryStore {
+    /// Removes the temporary files of workers that were cancelled or killed.
+    fn remove_abandoned(&self) {
+        for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
+            let age =
+                entry.metadata().and_then(|it| it.modified()).ok().and_then(|at| at.elapsed().ok());
+            if entry.file_name().to_string_lossy().starts_with(TEMPORARY)
+                && age > Some(ABANDONED_AFTER)
+            {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+
     fn write(&self, name: &str, path: &Path, contents: &[u8]) -> io::Result<()> {
         if name.starts_with("keys/") {
             DIRECTORIES.iter().try_for_each(|one| create_directory(&self.0.join(one)))?;
+        } else if name != "config" && !self.0.join("config").try_exists()? {
+            return Err(io::Error::other("the repository is gone; check that its disk is mounted"));
         }
-        // Fails if its disk was unmounted meanwhile.
-        let free = orch_copier::usable_bytes(&File::open(self.0.join("keys"))?)?;
+        if name.starts_with("locks/") {
+            self.remove_abandoned();
+        }
+        let free = orch_copier::usable_bytes(&File::open(&self.0)?)?;
         if name.starts_with("data/") && free < contents.len() as u64 {
-            return Err(io::Error::other("not enough free disk space; free some"));
+            return Err(io::Error::other(
+                "not enough free disk space; free some, or: orch backup rm NAME --snapshot ID",
+            ));
         }
         let directory = path.parent().unwrap_or(path);
         create_directory(directory)?;
-        let mut file = tempfile::NamedTempFile::new_in(&self.0)?;
+        let mut file = tempfile::NamedTempFile::with_prefix_in(TEMPORARY, &self.0)?;
         file.write_all(contents)?;
         file.as_file().sync_all()?;
         file.persist(path)?;
@@ -91,7 +113,11 @@ impl FileStore for DirectoryStore {
     fn call(&self, request: &StoreRequest) -> io::Result<StoreReply> {
         let (verb, name) = request.verb_and_path();
         self.answer(request, name, &self.0.join(name)).map_err(|error| {
-            io::Error::other(format!("can't {verb} {name:.18} in {}: {error}", self.0.display()))
+            let remedy = if orch_env::disk::is_full(&error) { "; free a few Mi first" } else { "" };
+            io::Error::other(format!(
+                "can't {verb} {name:.18} in {}: {error}{remedy}",
+                self.0.display()
+            ))
         })
     }
 }

@@ -48,7 +48,12 @@ pub(super) const CASES: &[Case] = &[
             volume,
             identity,
             copy: CopyId { node: parsed("n0"), number: 0 },
-            backup: CopyBackup { backup: id.clone(), series: String::new(), at },
+            backup: CopyBackup {
+                backup: id.clone(),
+                series: String::new(),
+                at,
+                is_restored: false,
+            },
         };
         let saved = (0..cluster.size(MOVE_VOLUMES_MAX)).map(volume).map(saved).collect();
         vec![

@@ -171,6 +171,13 @@ pub(crate) async fn put_backup(
         .into());
     }
     state.check_backup(&id, &spec).map_err(Problem::from)?;
+    require(
+        state
+            .backup_plans()
+            .all()
+            .all(|one| one.id == id || !one.spec.target.is_same(&spec.target)),
+        "to: another backup has this target, and two can't share one; use another path",
+    )?;
     let known =
         state.backup_plans().get(&id).filter(|known| known.spec.target.is_same(&spec.target));
     let mut credentials = RepositoryCredentials::default();
@@ -179,7 +186,8 @@ pub(crate) async fn put_backup(
     {
         credentials = repository.credentials;
     }
-    let task = add_secrets(&mut credentials, request, &spec.target, known.is_none())?;
+    let is_paused = state.backup_plans().get(&id).is_some_and(|known| known.is_paused);
+    let task = add_secrets(&mut credentials, request, &spec.target, known.is_none() && !is_paused)?;
     let mut repository = BackupRepository {
         agents: &context,
         vault: &context.vault,
@@ -187,11 +195,11 @@ pub(crate) async fn put_backup(
         credentials,
     };
     let _slot = (context.stream_slot(&caller)?, context.work.backup_worker().await?);
-    let opened = repository.run(task, None).await;
+    let opened = repository.read(task).await;
     let opened = opened.map_err(|why| Problem::conflict(format!("{}: {why}", spec.target)))?;
     let is_cluster = spec.scope == BackupScope::Cluster;
     require(
-        opened.snapshots.iter().all(|one| one.is_of_cluster() == is_cluster),
+        known.is_some() || opened.snapshots.iter().all(|one| one.is_of_cluster() == is_cluster),
         "to: the cluster and volumes can't share a repository, since nodes get its key; use another path",
     )?;
     repository.credentials.key = opened.key;
@@ -200,13 +208,13 @@ pub(crate) async fn put_backup(
     let sealed =
         context.vault.current().await?.seal(&id.purpose(), &plain).map_err(VaultError::from)?;
     let is_new = opened.snapshots.iter().all(|one| one.backup != id.to_string());
-    let start = known.map_or(is_new, |known| !known.is_paused);
+    let start = !is_paused && (is_new || known.is_some());
     let command = BackupAction::Put { spec: spec.into(), sealed: RawBytes(sealed), start }.on(&id);
     Ok(Json(written(&context.propose(&caller, None, command).await?.reply)))
 }
 
 /// Returns the task that opens the repository. One that has gone is not created again, since its
-/// disk may only be unmounted.
+/// disk may only be unmounted; neither is one that a paused backup is to restore from.
 fn add_secrets(
     credentials: &mut RepositoryCredentials,
     request: PutBackup,

@@ -10,16 +10,21 @@ use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
-use crate::model::backup::{BackupItemKind, BackupPlan, BackupScope, BackupSnapshot, CopyBackup};
+use crate::model::backup::{
+    BackupItem, BackupItemKind, BackupPlan, BackupScope, BackupSnapshot, CopyBackup,
+};
 use crate::model::name::BackupName;
+use crate::model::project::ISOLATED_VOLUME;
 use crate::model::volume::VolumeId;
 use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
-use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
+use crate::rpc::backup::{DAMAGED_DATA, VolumeStep, WorkerReply, WorkerTask};
 use crate::server::backups::BackupRepository;
 use crate::state::State as ClusterState;
+use crate::state::backups::BackupAction;
 use crate::view::backup::{
     BackupProject, BackupRestored, BackupSnapshots, RemoveBackupSnapshot, RestoreBackup,
 };
+use crate::view::volume::isolated_parts;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_backup_snapshots, Read, Job, Project),
@@ -34,8 +39,8 @@ async fn open<'r>(
 ) -> Result<(BackupRepository<'r>, WorkerReply), Problem> {
     let failed = |why| Problem::conflict(format!("{}: {why}", plan.spec.target));
     let repository = BackupRepository::of(plan, context, &context.vault).await.map_err(failed)?;
-    let _permit = context.work.backup_worker().await?;
-    let mut listed = repository.run(WorkerTask::List, None).await.map_err(failed)?;
+
+    let mut listed = repository.read(WorkerTask::List).await.map_err(failed)?;
     listed.snapshots.retain(|one| one.items.iter().all(|item| plan.includes(item)));
     Ok((repository, listed))
 }
@@ -54,6 +59,7 @@ pub(crate) async fn list_backup_snapshots(
 ) -> Result<Json<BackupSnapshots>, ProblemResponse> {
     let _slot = context.stream_slot(&caller)?;
     let plan = find(&context, &caller, &id_of(name, &query)?).await?;
+    let _permit = context.work.backup_worker().await?;
     let (_, listed) = open(&context, &plan).await?;
     let items = snapshot_rows(&context.newest().await?.state, &listed.snapshots);
     Ok(Json(BackupSnapshots { items, damaged: listed.damaged }))
@@ -76,13 +82,14 @@ pub(crate) async fn remove_backup_snapshot(
     let _slot = context.stream_slot(&caller)?;
     let plan = find(&context, &caller, &id_of(name, &query)?).await?;
     check_change(&caller, &plan.id, plan.spec.scope)?;
+    let _permit = context.work.backup_worker().await?;
     let (repository, WorkerReply { snapshots, .. }) = open(&context, &plan).await?;
     let snapshot = BackupSnapshot::find(&snapshots, &id).map_err(Problem::conflict)?;
     let current = context.newest().await?.state.current_series();
+    let now = context.consensus.state_time();
+    let past = Vec::from_iter(snapshots.iter().filter(|one| !one.is_ahead_of(now)).cloned());
     for item in snapshot.items.iter().filter(|item| current.contains(&item.series)) {
-        if BackupSnapshot::newest(&snapshots, &|one| one.series == item.series)
-            == Ok((snapshot, item))
-        {
+        if BackupSnapshot::newest(&past, &|one| one.series == item.series) == Ok((snapshot, item)) {
             let (name, run) = (&item.name, plan.id.command("run"));
             return Err(Problem::conflict(format!(
                 "snapshot {id} is the last one of {name}; first: {run}"
@@ -103,6 +110,8 @@ fn destination(
     choice: &RestoreChoice<'_>,
     request: &RestoreBackup,
 ) -> Result<(String, String), Problem> {
+    let (id, _) =
+        VolumeId::of_copy(&choice.item.name, choice.item.kind == BackupItemKind::ProcessVolume);
     let own = choice.copy.as_ref();
     let home = own.map_or(choice.snapshot.host.as_str(), |own| own.copy.node.as_str());
     let known = home.parse().ok().and_then(|name| state.node(&name));
@@ -111,7 +120,13 @@ fn destination(
         Problem::conflict(format!("node {home} is gone; name another with --node"))
     })?;
     let name = match (&request.name, own) {
-        (Some(name), _) => name.clone(),
+        (Some(name), _) => {
+            match isolated_parts(&id.name).filter(|_| isolated_parts(name).is_none()) {
+                Some((project, _)) => format!("{ISOLATED_VOLUME}{project}.{name}"),
+                None => name.clone(),
+            }
+        }
+        (None, None) if node == home => choice.item.name.clone(),
         (None, Some(own)) if node == home => own.name(),
         (None, Some(own)) if !state.lost_copies(&own.volume).contains(&own.copy) => {
             return Err(Problem::conflict(format!(
@@ -120,9 +135,46 @@ fn destination(
                 own.name()
             )));
         }
-        (None, _) => VolumeId::of_copy(&choice.item.name, false).0.name,
+        (None, _) => {
+            // The node may have the copies of other replicas.
+            let users = state.volumes().get(&id).into_iter().flat_map(|one| one.users.values());
+            let taken = users
+                .flat_map(|user| user.replicas.values())
+                .filter(|copy| copy.node.as_str() == node);
+            let taken = Vec::from_iter(taken.map(|copy| copy.number));
+            id.copy_name((0..u32::MAX).find(|number| !taken.contains(number)).unwrap_or_default())
+        }
     };
     Ok((name, node.to_owned()))
+}
+
+/// A job that waits must not start with volumes of different times.
+fn check_group(
+    state: &ClusterState,
+    plan: &BackupPlan,
+    choice: &RestoreChoice<'_>,
+) -> Result<(), Problem> {
+    let RestoreChoice { snapshot, item, .. } = choice;
+    for source in state.backup_sources(plan) {
+        let is_other =
+            |other: &BackupItem| other != *item && source.record.series() == Some(&other.series);
+        let last = source.record.backup.as_ref();
+        let mut jobs = source.writers.iter().map(|(job, _)| job);
+        if snapshot.items.iter().any(is_other)
+            && !state.lost_copies(&source.volume).contains(&source.copy)
+            && !last.is_some_and(|last| last.is_restored && last.at == snapshot.at)
+            && let Some(job) = jobs.find(|job| state.job(job).is_some_and(|job| job.active()))
+        {
+            return Err(Problem::conflict(format!(
+                "{job} would run with volumes {} and {} of different times; first: orch stop {job} \
+                 --wait; then restore each with --snapshot {} --replace",
+                item.name,
+                source.name(),
+                snapshot.short_id()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Restores a volume on any node, in place of a lost copy or under another name. It ends when the
@@ -152,13 +204,19 @@ pub(crate) async fn restore_backup(
         );
         return Err(Problem::conflict(why).into());
     }
+    // Without a permit: the targets of others must not delay it.
     let (repository, listed) = open(&context, &plan).await?;
     let refused = |why: String| Problem::conflict(format!("{why}; see: {}", plan.id.command("ls")));
-    listed.check_complete(request.snapshot.is_some()).map_err(refused)?;
+    listed
+        .check_last(request.snapshot.is_some(), context.consensus.state_time())
+        .map_err(refused)?;
     let state = context.newest().await?.state;
     let choice = choose_restore(state.backup_sources(&plan), &listed.snapshots, &request)
         .map_err(refused)?;
     let (name, node) = destination(&state, &choice, &request)?;
+    if request.name.is_none() {
+        check_group(&state, &plan, &choice)?;
+    }
     drop(state);
     let RestoreChoice { snapshot, item, warning, .. } = choice;
     let (project, is_process) =
@@ -186,8 +244,17 @@ pub(crate) async fn restore_backup(
     };
     let step = VolumeStep::Restore { name: name.clone(), project, may_replace: request.replace };
     let done = repository.run(task, Some((node, step))).await;
+    if done.as_ref().is_err_and(|why| why.starts_with(DAMAGED_DATA)) {
+        // The error of the restore matters more than that of this.
+        let _ = context.consensus.propose(BackupAction::Damaged.on(&plan.id).into()).await;
+    }
     done.map_err(|why| Problem::conflict(format!("can't restore volume {name} on {node}: {why}")))?;
-    let from = CopyBackup { backup: plan.id.clone(), series: item.series.clone(), at: snapshot.at };
+    let from = CopyBackup {
+        backup: plan.id.clone(),
+        series: item.series.clone(),
+        at: snapshot.at,
+        is_restored: true,
+    };
     let mut volume = restore.record(&context, &caller, is_same.then_some(from)).await?;
     volume.warning = volume.warning.or(warning);
     Ok(Json(BackupRestored { volume, snapshot: snapshot.into() }))

@@ -8,6 +8,12 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ExecRequest, SessionRequest};
 use crate::state::State;
 
+/// So that `pg_dump | gzip` fails with its first part. Debian's `sh` may lack that option.
+const STRICT_SHELL: &str = r#"
+for shell in sh bash; do
+  $shell -o pipefail -c : 2>/dev/null && exec $shell -e -o pipefail -c "$1"
+done
+exec sh -ec "$1""#;
 /// The end of the error output that is reported.
 const OUTPUT_BYTES: usize = 300;
 
@@ -21,7 +27,7 @@ pub(super) fn requests(
     let running = state.live_of(job).filter(|alloc| alloc.status == AllocStatus::Running);
     let all = Vec::from_iter(running.filter_map(|alloc| {
         let task = state.spec_of(alloc)?.tasks.iter().min_by_key(|task| task.volumes.is_empty())?;
-        let command = ["sh", "-ec", command].map(str::to_owned).into();
+        let command = ["sh", "-c", STRICT_SHELL, "sh", command].map(str::to_owned).into();
         Some(SessionRequest {
             node: alloc.node.to_string(),
             alloc: alloc.id.0,

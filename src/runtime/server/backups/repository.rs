@@ -24,6 +24,7 @@ use crate::{SessionChannels, SessionError, SessionOpener};
 
 /// Time for an agent to connect to a new leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(180);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub struct BackupRepository<'r> {
@@ -82,6 +83,12 @@ impl<'r> BackupRepository<'r> {
             Some(_) => return Ok(()),
         };
         Err(format!("node {name} {why}; see: orch node ls"))
+    }
+
+    /// Runs a short task here, for a request.
+    pub async fn read(&self, task: WorkerTask) -> Result<WorkerReply, String> {
+        let done = tokio::time::timeout(READ_TIMEOUT, self.run(task, None)).await;
+        done.map_err(|_| format!("timed out after {READ_TIMEOUT:?}; check the target"))?
     }
 
     /// Runs a task on a node, or else here. Dropping the future ends it.

@@ -72,7 +72,9 @@ impl BackupAttempt<'_> {
     async fn run(&self, report: &mut BackupReport) -> Result<(), String> {
         let (spec, now) = (&self.plan.spec, self.controller.vault.consensus().state_time());
         // No job is paused for a target that does not work.
-        self.repository.run(WorkerTask::Check, None).await?;
+        self.repository
+            .run(WorkerTask::Check { read_data: self.plan.damaged_at.is_some() }, None)
+            .await?;
         let (current, mut node) = match spec.scope {
             BackupScope::Cluster => self.save_cluster(report).await?,
             BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
@@ -221,6 +223,13 @@ impl BackupAttempt<'_> {
         let state = self.controller.state();
         let record = state.volumes().get(volume).and_then(|one| one.copies.get(copy));
         let Some(record) = record else { return Ok(None) };
+        if state.node(&copy.node).is_none() {
+            let restore = self.plan.id.command("restore");
+            return Err(format!(
+                "its node was removed; restore it: {restore} {name} --node NODE; or give it up: \
+                 orch volume rm {name}"
+            ));
+        }
         let request = VolumeRequest {
             name: name.clone(),
             process: volume.is_process,
@@ -251,6 +260,7 @@ impl BackupAttempt<'_> {
             backup: self.plan.id.clone(),
             series: known.map_or_else(|| format!("{:016x}", crate::clock::random()), str::to_owned),
             at: snapshot.at,
+            is_restored: false,
         };
         Ok(Some(SavedCopy { volume: volume.clone(), copy: copy.clone(), identity, backup }))
     }

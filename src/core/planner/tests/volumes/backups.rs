@@ -37,7 +37,7 @@ fn each_replica_gets_its_own_data_back() {
         site.settle();
         site.make(&on("n1"));
         let series = saved.record.series().unwrap().to_owned();
-        let backup = CopyBackup { backup: nightly(), series, at: Timestamp(1) };
+        let backup = CopyBackup { backup: nightly(), series, at: Timestamp(1), is_restored: true };
         let (volume, node) = (site.found(&on("n1")), on("n1").node);
         site.cluster.apply(VolumeChange::RestoredFrom { node, volume, backup }.into());
         site.settle();

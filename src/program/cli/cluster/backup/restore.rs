@@ -143,11 +143,11 @@ async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<()
     let into =
         args.dir.as_ref().ok_or_else(|| Failure::usage("--from: add --dir DIR for the files"))?;
     let opened = args.direct.open().await?;
-    opened.check_complete(args.snapshot.is_some()).map_err(Failure::failed)?;
+    opened.check_last(args.snapshot.is_some(), context.output.now).map_err(Failure::failed)?;
     let all = &opened.snapshots[..];
     let named = args.snapshot.as_ref().map(|id| BackupSnapshot::find(all, id)).transpose();
     let all = named.map_err(Failure::failed)?.map_or(all, std::slice::from_ref);
-    if all.first().is_some_and(|one| !one.is_of_cluster()) {
+    if !all.is_empty() && !all.iter().any(BackupSnapshot::is_of_cluster) {
         let why = "--from: the repository has volumes; put a backup with this target, and restore from that";
         return Err(Failure::usage(why).hint("orch help backup"));
     }

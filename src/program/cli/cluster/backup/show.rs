@@ -25,12 +25,10 @@ pub(crate) fn last_backup(now: Timestamp, at: Option<Time>) -> String {
 }
 
 fn volume_line(volume: &BackupVolumeRow, now: Timestamp) -> String {
-    format!(
-        "  volume {} on {}: {}",
-        volume.name,
-        volume.node,
-        last_backup(now, volume.last_backup_at)
-    )
+    let BackupVolumeRow { name, node, status, .. } = volume;
+    let status = if status == "present" { String::new() } else { status.replace('_', " ") + ", " };
+    let by = volume.saved_by.as_ref().map(|other| format!(", by {other}")).unwrap_or_default();
+    format!("  volume {name} on {node}: {status}{}{by}", last_backup(now, volume.last_backup_at))
 }
 
 fn head_line(row: &BackupRow, context: &Context) -> String {

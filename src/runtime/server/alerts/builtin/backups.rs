@@ -1,7 +1,7 @@
 //! Rules on backups.
 
 use super::condition::{Condition, RuleInput};
-use crate::model::backup::BackupPlan;
+use crate::model::backup::{BackupPlan, BackupScope};
 
 pub(super) fn failed(input: &RuleInput) -> Vec<Condition> {
     each_backup(input, &|plan| Some(format!("has failed: {}", plan.failure()?)))
@@ -20,7 +20,9 @@ fn each_backup(
 ) -> Vec<Condition> {
     let each = input.state.backup_plans().all().filter_map(|plan| {
         let (id, problem) = (&plan.id, problem(plan)?);
-        Some(Condition::of_project(&id.project).with("backup", id.name.as_str()).describe(
+        let own =
+            (plan.spec.scope == BackupScope::Project).then(|| Condition::of_project(&id.project));
+        Some(own.unwrap_or_default().with("backup", id.name.as_str()).describe(
             &format!("backup {id} {problem}"),
             &format!("Remove the cause, then: {}", id.command("run")),
             &id.command("status"),
