@@ -6,12 +6,16 @@ use crate::control::caller::{AuthFailure, CallerIdentity, UNSPECIFIED_ADDR};
 use crate::control::identity::{PresentedCredential, caller, everybody_as};
 use crate::control::revocation::TrackedConnection;
 use crate::control::trace::RequestTrace;
+use crate::http::extract::body_within;
 use crate::http::listener::ApiConnectionInfo;
+use crate::http::reply::ProblemResponse;
+use crate::limits::API_LARGE_BODY_BYTES;
 use crate::model::access::Role;
+use axum::body::HttpBody as _;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -40,7 +44,7 @@ pub async fn identify(State(context): State<Context>, request: Request, next: Ne
 /// token in place of a password. A caller without one has the role `anonymous`.
 pub async fn identify_marathon_client(
     State((context, anonymous)): State<(Context, Option<Role>)>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let header =
@@ -53,7 +57,21 @@ pub async fn identify_marathon_client(
         (None, None) if context.security.is_none() => {
             PresentedCredential::Known(CallerIdentity::Unchecked)
         }
-        (None, None) => PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::NoToken)),
+        (None, None) => {
+            // Some clients answer the challenge on this connection, which an unread body would close.
+            if request
+                .body()
+                .size_hint()
+                .upper()
+                .is_some_and(|bytes| bytes <= API_LARGE_BODY_BYTES as u64)
+            {
+                match body_within(std::mem::take(request.body_mut()), API_LARGE_BODY_BYTES).await {
+                    Ok(bytes) => *request.body_mut() = bytes.into(),
+                    Err(problem) => return ProblemResponse(problem).into_response(),
+                }
+            }
+            PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::NoToken))
+        }
     };
     with_caller(&context, credential, request, next).await
 }

@@ -1,5 +1,6 @@
 //! Chronos' API, and its jobs as a graph.
 
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -46,6 +47,20 @@ fn expect(http: &Http, method: &str, path: &str, body: &Value, status: u16, part
     let reply = http.json(method, path, body);
     let text = format!("{} {:?}", reply.text(), reply.headers);
     assert!(reply.status == status && text.contains(part), "{body}: {} {text}", reply.status);
+}
+
+#[test]
+fn a_challenge_leaves_the_connection_open_for_a_body_that_comes_late() {
+    let (_cluster, address) = start(true);
+    let mut stream = std::net::TcpStream::connect(&address).unwrap();
+    write!(stream, "POST {SCHEDULED} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 2\r\n\r\n")
+        .unwrap();
+    std::thread::sleep(std::time::Duration::from_millis(300));
+    write!(stream, "{{}}GET /ping HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")
+        .unwrap();
+    let mut replies = String::new();
+    stream.read_to_string(&mut replies).unwrap();
+    assert!(replies.starts_with("HTTP/1.1 401") && replies.ends_with("pong\n"), "{replies}");
 }
 
 #[test]
