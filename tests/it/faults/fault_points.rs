@@ -261,7 +261,9 @@ impl Victim {
         let signal = status.signal();
         let point = self.deaths.last().and_then(|death| death.split(':').next()).unwrap();
         let log = self.cluster.log(&name);
-        let said = log.lines().rev().take(5).any(|line| line.contains(&format!("point {point}")));
+        // Other threads may log until the signal arrives.
+        let last = log.lines().rfind(|line| line.contains("ending at the fault point"));
+        let said = last.is_some_and(|line| line.contains(&format!("point {point}")));
         assert!(
             signal == Some(Signal::KILL.as_raw()) && said,
             "{status}, {:?}:\n{log}",
