@@ -94,7 +94,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "port-forward",
         ],
     ),
-    ("Run a cluster", &["dev", "setup", "server", "agent", "proxy", "node", "backup", "snapshot"]),
+    ("Run a cluster", &["dev", "setup", "server", "agent", "proxy", "node", "backup"]),
     (
         "Share a cluster, control access",
         &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
@@ -119,6 +119,7 @@ pub(super) const OTHERS: &[&str] = &[
     "network",
     "pool",
     "rebalance",
+    "snapshot",
     "source",
     "topic",
     "version",

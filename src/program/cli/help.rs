@@ -240,10 +240,11 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_never_named_like_a_command() {
+    fn a_page_that_hides_the_help_of_a_command_points_to_it() {
         let command = command();
         for page in PAGES {
-            assert!(command.find_subcommand(page.name).is_none(), "{}", page.name);
+            let has_pointer = page.text.contains(&format!("`orch {} --help`", page.name));
+            assert!(command.find_subcommand(page.name).is_none() || has_pointer, "{}", page.name);
         }
     }
 
