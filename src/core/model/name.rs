@@ -141,6 +141,13 @@ names! {
     BackupName;
 }
 
+impl NodeName {
+    /// Bytes to hash: equal for equal names, and faster to get than the text.
+    pub fn padded_bytes(&self) -> &[u8] {
+        self.0.padded()
+    }
+}
+
 impl PolicyName {
     /// A name that sorts before all others.
     pub fn first() -> Self {

@@ -40,7 +40,7 @@ impl NameText {
         }
     }
 
-    fn padded(&self) -> &[u8] {
+    pub(crate) fn padded(&self) -> &[u8] {
         match self {
             Self::Inline(bytes) => bytes,
             Self::Shared(text) => text.as_bytes(),

@@ -14,24 +14,42 @@ pub struct SmallMap<K, V>(Option<Box<Sorted<K, V>>>);
 
 /// Never empty.
 #[derive(Clone, PartialEq, Eq)]
-struct Sorted<K, V>(Box<[(K, V)]>);
+enum Sorted<K, V> {
+    One([(K, V); 1]),
+    Many(Box<[(K, V)]>),
+}
 
 type Entries<'m, K, V> = std::iter::Map<std::slice::Iter<'m, (K, V)>, fn(&(K, V)) -> (&K, &V)>;
 
 impl<K, V> SmallMap<K, V> {
     fn from_sorted(entries: Vec<(K, V)>) -> Self {
-        Self((!entries.is_empty()).then(|| Box::new(Sorted(entries.into()))))
+        let sorted = |entries: Vec<_>| {
+            entries.try_into().map_or_else(|many: Vec<_>| Sorted::Many(many.into()), Sorted::One)
+        };
+        Self((!entries.is_empty()).then(|| Box::new(sorted(entries))))
     }
 
     fn entries(&self) -> &[(K, V)] {
-        match &self.0 {
-            Some(sorted) => &sorted.0,
+        match self.0.as_deref() {
+            Some(Sorted::One(one)) => one,
+            Some(Sorted::Many(many)) => many,
             None => &[],
         }
     }
 
+    fn entries_mut(&mut self) -> &mut [(K, V)] {
+        match self.0.as_deref_mut() {
+            Some(Sorted::One(one)) => one,
+            Some(Sorted::Many(many)) => many,
+            None => &mut [],
+        }
+    }
+
     fn into_vec(self) -> Vec<(K, V)> {
-        self.0.map_or_else(Vec::new, |sorted| sorted.0.into_vec())
+        self.0.map_or_else(Vec::new, |sorted| match *sorted {
+            Sorted::One(one) => one.into(),
+            Sorted::Many(many) => many.into(),
+        })
     }
 
     /// The number of entries.
@@ -78,13 +96,13 @@ impl<K: Ord, V> SmallMap<K, V> {
     /// The value of a key, to change it.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = self.search(key).ok()?;
-        Some(&mut self.0.as_mut()?.0[at].1)
+        Some(&mut self.entries_mut()[at].1)
     }
 
     /// Sets the value of a key; returns the earlier one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.search(&key) {
-            Ok(at) => Some(std::mem::replace(&mut self.0.as_mut()?.0[at].1, value)),
+            Ok(at) => Some(std::mem::replace(&mut self.entries_mut()[at].1, value)),
             Err(at) => {
                 let mut entries = std::mem::take(self).into_vec();
                 entries.reserve_exact(1);

@@ -44,7 +44,8 @@ impl serde::de::Error for Error {
 /// # Errors
 /// Never for types that derive `Serialize`.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::new();
+    // Spares most values five reallocations.
+    let mut bytes = Vec::with_capacity(256);
     encode_into(value, &mut bytes).map(|()| bytes)
 }
 

@@ -36,16 +36,12 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     let mut allocs = Vec::new();
     let mut newest: BTreeMap<u32, Vec<AllocId>> = BTreeMap::new();
     let mut turned_down = BTreeMap::new();
-    let mut live = 0_u32;
     let mut changed_at = job.changed_at;
     let is_batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework);
     let has_places = !is_batch && job.spec().kind != JobKind::System;
-    for alloc in pass.state.allocs_of(id) {
+    let live = pass.state.live_count(id);
+    for alloc in pass.state.leaving_of(id).filter(|alloc| alloc.ended()) {
         changed_at = changed_at.max(alloc.changed_at);
-        if !alloc.ended() {
-            live += 1;
-            continue;
-        }
         let unwanted = !job.active() || (has_places && alloc.index >= job.replicas());
         if unwanted && is_expired(alloc.changed_at, ENDED_ALLOCATION_KEPT_MS, now) {
             allocs.push(alloc.id);

@@ -127,12 +127,12 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
 /// Whether every replica runs the new version and counts, and the number of old ones that should
 /// still run.
 fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
-    let (mut places, mut nodes) = (BTreeSet::new(), BTreeSet::new());
+    let (mut places, mut nodes) = (Vec::new(), BTreeSet::new());
     let (mut old, mut stay) = (0, false);
     // Nodes on which a system job stays as it is because the new version's images can't be had.
     let mut unfetched = 0;
     let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
-    for alloc in pass.state.allocs_of(id).filter(|alloc| alloc.is_active()) {
+    for alloc in pass.state.live_of(id).filter(|alloc| alloc.is_active()) {
         if !job.runs_current(alloc.version) {
             // A replica of a system job stays as it is if its node is not eligible for new work.
             let node = pass.state.node(&alloc.node);
@@ -145,11 +145,11 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
             old += usize::from(!stays && !fails);
             stay |= stays;
         } else if settled.contains(alloc) {
-            places.insert(alloc.index);
-            nodes.insert(&alloc.node);
+            places.push(alloc.index);
+            nodes.extend((job.spec().kind == JobKind::System).then_some(&alloc.node));
         }
     }
-    if unfetched > tolerated_node_failures(pass.state, job, nodes.len()) {
+    if unfetched > 0 && unfetched > tolerated_node_failures(pass.state, job, nodes.len()) {
         old += unfetched;
     }
     let all = match job.spec().kind {
@@ -169,7 +169,7 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
         }
         _ => {
             let missing: Vec<u32> =
-                (0..job.replicas()).filter(|index| !places.contains(index)).collect();
+                (0..job.replicas()).filter(|index| places.binary_search(index).is_err()).collect();
             missing.is_empty() || (!places.is_empty() && lack_capacity(pass, id, job, &missing))
         }
     };
@@ -188,7 +188,7 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
         JobKind::Service { replicas } => replicas,
         _ => 0,
     });
-    let places = slots(state, id, job);
+    let places = std::cell::LazyCell::new(|| slots(state, id, job));
     let is_blameless = |last: &Allocation| {
         let had_to_go = matches!(
             last.desired,
@@ -279,7 +279,7 @@ fn failed_replica(
         let (job, cause) = (id.clone().into(), Box::new(why.into()));
         return Some(Reason::ReplicaFailed { job, index, node: node.clone(), cause });
     }
-    let mut failures = state.allocs_of(id).filter(|alloc| {
+    let mut failures = state.leaving_of(id).filter(|alloc| {
         alloc.status == AllocStatus::Failed
             && of_this(alloc)
             && (!others_do || alloc.failures > 0)

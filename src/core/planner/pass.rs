@@ -1,7 +1,6 @@
 //! One pass: runs all planners, places the replicas they request, and returns the commands.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::replicas::was_stopped_for_update;
 use super::scheduler::{
@@ -14,9 +13,8 @@ use super::{
 use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::deployment::DeploymentStatus;
-use crate::model::job::JobKind;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, NodeName};
-use crate::model::node::Node;
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Command, Job, State};
@@ -27,6 +25,8 @@ const SUSPECT_RECHECK_DELAY: Millis = Millis::from_secs(1);
 pub(super) struct Pass<'s> {
     pub(super) state: &'s State,
     pub(super) inputs: &'s PlanInputs,
+    /// Whether it plans all jobs.
+    pub(super) covers_all: bool,
     pub(super) plan: Plan,
     pub(super) requests: Vec<PlacementRequest<'s>>,
     pub(super) stops: Vec<(AllocId, StopReason)>,
@@ -143,7 +143,17 @@ pub fn plan_with(
     let view = std::mem::take(kept);
     let plan = Plan::default();
     let (requests, stops, given_up) = (Vec::new(), Vec::new(), Vec::new());
-    let mut pass = Pass { state, inputs, plan, requests, stops, given_up, displaced: None, view };
+    let mut pass = Pass {
+        state,
+        inputs,
+        covers_all: scope.all,
+        plan,
+        requests,
+        stops,
+        given_up,
+        displaced: None,
+        view,
+    };
     let covers_cluster = scope.all || scope.jobs.is_empty();
     if covers_cluster {
         liveness::expire_disconnected(&mut pass);
@@ -198,23 +208,24 @@ pub fn plan_with(
     plan
 }
 
+/// Whether its replicas may have to move because of other jobs, or of its project's constraints.
+pub(super) fn follows_others(state: &State, spec: &JobSpec) -> bool {
+    !spec.placement.with.is_empty()
+        || spec.placement.together.is_some()
+        || state.projects().get(&spec.project).is_some_and(|own| !own.settings.nodes.is_empty())
+}
+
 /// Matches the services that a full pass can skip: usually nearly all.
 pub(super) fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
-    let is_special = |node: &&Arc<Node>| {
-        node.drain.is_some()
-            || node.runtimes_since.is_some()
-            || state.projects().is_reserved(&node.name)
-    };
-    let allocs = state.nodes().filter(is_special).flat_map(|node| state.allocs_on(&node.name));
+    let restricted = state.nodes().filter(|node| state.is_restricted(&node.name));
+    let allocs = restricted.flat_map(|node| state.allocs_on(&node.name));
     let stirred: BTreeSet<&JobId> = allocs.map(|alloc| &alloc.job).collect();
     move |id, job| {
         let (spec, latest) = (job.spec(), state.latest_deployment(job));
         matches!(spec.kind, JobKind::Service { .. })
             && job.active()
-            && spec.placement.with.is_empty()
-            && spec.placement.together.is_none()
+            && !follows_others(state, spec)
             && latest.is_some_and(|latest| latest.status == DeploymentStatus::Successful)
-            && state.projects().get(&id.project).is_none_or(|own| own.settings.nodes.is_empty())
             && !stirred.contains(id)
             && state.is_steady(id, job)
     }
@@ -222,6 +233,10 @@ pub(super) fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
 
 /// A job that has waited for so long that a node is reserved for it, and that node.
 pub fn node_reservation(state: &State, now: Timestamp) -> Option<(JobId, NodeName)> {
+    // A node is only reserved while runs end on it.
+    state
+        .jobs()
+        .find(|(_, job)| matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Framework))?;
     let inputs = PlanInputs { now, node_timeout: Millis(u64::MAX), ..PlanInputs::default() };
     let unplaced = plan(state, &inputs, &PlanScope { all: true, ..PlanScope::default() }).unplaced;
     unplaced.into_iter().find_map(|(job, unplaced)| match unplaced.refusals.most_frequent()? {

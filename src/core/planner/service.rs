@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use super::Pass;
 use super::dependencies::waits_for;
 use super::deployments::{DeploymentMode, mode};
+use super::pass::follows_others;
 use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{RescheduleTime, is_backing_off, reschedule_time, was_stopped_for_update};
 use super::scheduler::{PlacementRequest, refusal_when_empty};
-use super::slots::{ReplicaSlot, slots};
+use super::slots::{ReplicaSlot, group, slots, vacant_replicas};
 use crate::model::allocation::{AllocStatus, Allocation, Health, StopReason};
-use crate::model::deployment::Deployment;
+use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::UpdateOrder;
 use crate::model::name::JobId;
 use crate::model::node::NodeState;
@@ -29,10 +30,13 @@ const MISSING_RUNTIME_TIMEOUT: Millis = Millis::from_secs(300);
 
 pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let wanted = job.replicas();
-    let mut slots = slots(pass.state, id, job);
-    super::scale_down::plan(pass, id, job, &mut slots);
     let deployment = pass.state.latest_deployment(job).map(|latest| &**latest);
     let mut turn = ServicePass::new(pass, id, job, deployment, wanted);
+    if let Some(vacant) = turn.only_vacant() {
+        return turn.fill_vacant(vacant);
+    }
+    let mut slots = slots(turn.pass.state, id, job);
+    super::scale_down::plan(turn.pass, id, job, &mut slots);
     for slot in slots.values_mut() {
         turn.resolve_duplicates(slot);
     }
@@ -86,6 +90,44 @@ impl<'s> ServicePass<'_, 's> {
             ready,
             in_flight,
             replacements: successors,
+        }
+    }
+
+    /// The missing replicas, if no other one has to stop, move or be updated. A pass over all jobs
+    /// does not take this shortcut; tests compare the two.
+    fn only_vacant(&self) -> Option<Vec<u32>> {
+        let state = self.pass.state;
+        if self.pass.covers_all || self.keeps_old() || follows_others(state, self.job.spec()) {
+            return None;
+        }
+        let vacant = vacant_replicas(state, self.id, self.job)?;
+        let may_leave = state.has_restricted_nodes()
+            && state.live_of(self.id).any(|alloc| {
+                state.is_restricted(&alloc.node)
+                    && (self.move_reason(alloc).is_some() || self.runtime_deadline(alloc).is_some())
+            });
+        (!may_leave).then_some(vacant)
+    }
+
+    fn fill_vacant(&mut self, vacant: Vec<u32>) {
+        let state = self.pass.state;
+        let (slots, empty) = (group(state.leaving_of(self.id), self.job), ReplicaSlot::default());
+        for index in vacant {
+            self.fill(index, slots.get(&index).unwrap_or(&empty));
+        }
+        // With nothing to replace, only a deployment waits for `min_healthy`.
+        if self.deployment.is_some_and(|latest| latest.status != DeploymentStatus::Successful)
+            && state.totals_of(self.id).available > 0
+        {
+            state.live_of(self.id).for_each(|alloc| self.replan_when_settled(alloc));
+        }
+    }
+
+    /// No event announces that an allocation has been ready for long enough.
+    fn replan_when_settled(&mut self, alloc: &Allocation) {
+        let at = alloc.ready_since + self.job.spec().update.min_healthy;
+        if alloc.available() && at > self.pass.inputs.now {
+            self.pass.plan.schedule_replan(at);
         }
     }
 
@@ -250,13 +292,7 @@ impl<'s> ServicePass<'_, 's> {
             self.replacements += u32::from(coming);
             let idle = serves || stands_by || waits_for_capacity;
             self.in_flight += u32::from(!idle || coming || fresh);
-            for alloc in slot.desired().filter(|alloc| alloc.available()) {
-                let at = alloc.ready_since + self.job.spec().update.min_healthy;
-                if at > self.pass.inputs.now {
-                    // No event announces that it has been ready for long enough.
-                    self.pass.plan.schedule_replan(at);
-                }
-            }
+            slot.desired().for_each(|alloc| self.replan_when_settled(alloc));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Groups a job's allocations by replica number, and by old and new version.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::name::JobId;
@@ -55,8 +56,34 @@ fn is_complete(alloc: &Allocation) -> bool {
 
 /// All replicas of a job that have, or had, an allocation.
 pub(super) fn slots<'s>(state: &'s State, id: &JobId, job: &Job) -> BTreeMap<u32, ReplicaSlot<'s>> {
+    group(state.allocs_of(id), job)
+}
+
+/// The numbers of a service's replicas without an allocation that should run, provided that each of
+/// the others has one, of the current version, that is not being moved. Reads none of those.
+pub(super) fn vacant_replicas(state: &State, id: &JobId, job: &Job) -> Option<Vec<u32>> {
+    let leaving = state.leaving_of(id).filter(|alloc| !alloc.ended());
+    let stopping: Vec<_> =
+        leaving.map(|alloc| (!alloc.is_active()).then_some(alloc.id)).collect::<Option<_>>()?;
+    let (mut vacant, mut next, wanted) = (Vec::new(), 0, job.replicas());
+    let mut active = state.live_keys(id).filter(|(_, id, _)| stopping.binary_search(id).is_err());
+    let is_plain = active.all(|(index, _, version)| {
+        let is_next = (next..wanted).contains(&index);
+        vacant.extend(next..index);
+        next = index + 1;
+        is_next && job.runs_current(version)
+    });
+    vacant.extend(next..wanted);
+    is_plain.then_some(vacant)
+}
+
+/// The replicas of these allocations, which are in order.
+pub(super) fn group<'s>(
+    allocs: impl Iterator<Item = &'s Arc<Allocation>>,
+    job: &Job,
+) -> BTreeMap<u32, ReplicaSlot<'s>> {
     let mut places: BTreeMap<u32, ReplicaSlot<'s>> = BTreeMap::new();
-    for alloc in state.allocs_of(id) {
+    for alloc in allocs {
         let place = places.entry(alloc.index).or_default();
         // Sorted by ID, so the last one is the newest.
         place.refused = Some(&**alloc).filter(|alloc| alloc.was_rejected());

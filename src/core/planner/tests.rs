@@ -139,6 +139,24 @@ impl Cluster {
         let kept = plan_with(&mut self.view.borrow_mut(), &self.state, &inputs, &scope);
         let fresh = plan(&self.state, &inputs, &scope);
         assert_eq!((&kept.commands, &kept.unplaced), (&fresh.commands, &fresh.unplaced));
+        // A pass for some jobs takes shortcuts, and leaves out the commands for the cluster.
+        let jobs = self.state.jobs().map(|(id, _)| id.clone()).collect();
+        let some = plan(&self.state, &inputs, &PlanScope { all: false, jobs });
+        if !fresh.only_nodes {
+            let is_for_replicas = |command: &Command| {
+                matches!(
+                    command,
+                    Command::Place(_)
+                        | Command::StopAllocs { .. }
+                        | Command::PreemptAllocs { .. }
+                        | Command::GiveUpAllocs { .. }
+                )
+            };
+            let decided = |plan: Plan| {
+                (Vec::from_iter(plan.commands.into_iter().filter(is_for_replicas)), plan.unplaced)
+            };
+            assert_eq!(decided(some), decided(fresh));
+        }
         kept
     }
 

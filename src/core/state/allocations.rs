@@ -10,7 +10,7 @@
 
 mod place;
 mod reports;
-mod table;
+pub(crate) mod table;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -172,7 +172,7 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.jobs.get(id).filter(|job| job.active()) else { return };
         let JobKind::Batch { completions, .. } = job.spec().kind else { return };
         // A cheap check, since most runs that end are not the last.
-        if self.state.complete_of_job.get(id).copied().unwrap_or(0) < completions as usize {
+        if self.state.totals_of(id).count(AllocStatus::Complete) < completions {
             return;
         }
         if self.must_pause() {

@@ -62,13 +62,13 @@ impl ApplyContext<'_> {
 
     /// The allocations of a job that have not ended, by replica number.
     pub(crate) fn live_ids(&self, job: &JobId) -> Vec<AllocId> {
-        let ids = self.state.live_of_job.get(job).into_iter().flatten().map(|(_, id, _)| *id);
+        let ids = self.state.live_keys(job).map(|(_, id, _)| id);
         ids.inspect(|_| self.work.add(cost::SCAN)).collect()
     }
 
     /// All allocations of a node, oldest first.
     pub(crate) fn ids_on(&self, node: &NodeName) -> Vec<AllocId> {
-        let ids = self.state.allocs_on_node.get(node).into_iter().flatten().copied();
+        let ids = self.state.alloc_ids_on(node).into_iter().flatten().copied();
         ids.inspect(|_| self.work.add(cost::SCAN)).collect()
     }
 

@@ -13,10 +13,7 @@ const CHUNK: usize = 16;
 
 /// The set.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ChunkSet<T: Ord>(triomphe::Arc<Chunks<T>>);
-
-#[derive(Debug, Clone, Default)]
-struct Chunks<T: Ord> {
+pub(crate) struct ChunkSet<T: Ord> {
     /// None is empty. A key is not below the values of its chunk, and below all later ones.
     older: OrdMap<T, Arc<[T]>>,
     /// The values above all keys.
@@ -28,7 +25,7 @@ type ChunkIter<'s, T> = ordmap::Values<'s, T, Arc<[T]>, DefaultSharedPtr>;
 type ValueIter<'s, T> =
     Chain<FlatMap<ChunkIter<'s, T>, &'s [T], fn(&Arc<[T]>) -> &[T]>, slice::Iter<'s, T>>;
 
-impl<T: Ord + Copy> Chunks<T> {
+impl<T: Ord + Copy> ChunkSet<T> {
     /// The chunk that a value belongs into, with its key; none for the tail.
     fn chunk_of(&self, value: T) -> Option<(&T, &Arc<[T]>)> {
         if self.tail.first().is_some_and(|first| *first <= value) {
@@ -36,69 +33,65 @@ impl<T: Ord + Copy> Chunks<T> {
         }
         self.older.range(value..).next()
     }
-}
 
-impl<T: Ord + Copy> ChunkSet<T> {
     pub(crate) fn len(&self) -> usize {
-        self.0.len
+        self.len
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.len == 0
+        self.len == 0
     }
 
     pub(crate) fn iter(&self) -> ValueIter<'_, T> {
         let values: fn(&Arc<[T]>) -> &[T] = |chunk| chunk;
-        self.0.older.values().flat_map(values).chain(&self.0.tail)
+        self.older.values().flat_map(values).chain(&self.tail)
     }
 
     /// The values from `from` on.
     pub(crate) fn iter_from(&self, from: T) -> impl Iterator<Item = &T> {
-        let older = self.0.older.range(from..).flat_map(|(_, chunk)| chunk.iter());
-        older.chain(&self.0.tail).skip_while(move |value| **value < from)
+        let older = self.older.range(from..).flat_map(|(_, chunk)| chunk.iter());
+        older.chain(&self.tail).skip_while(move |value| **value < from)
     }
 
     /// The largest value.
     pub(crate) fn last(&self) -> Option<&T> {
-        self.0.tail.last().or_else(|| self.0.older.get_max()?.1.last())
+        self.tail.last().or_else(|| self.older.get_max()?.1.last())
     }
 
     pub(crate) fn insert(&mut self, value: T) {
-        let set = triomphe::Arc::make_mut(&mut self.0);
-        if let Some((&key, chunk)) = set.chunk_of(value) {
+        if let Some((&key, chunk)) = self.chunk_of(value) {
             let Err(at) = chunk.binary_search(&value) else { return };
             let mut values = [&chunk[..at], &[value], &chunk[at..]].concat();
             if values.len() == 2 * CHUNK {
-                set.older.insert(values[CHUNK - 1], values.drain(..CHUNK).collect());
+                self.older.insert(values[CHUNK - 1], values.drain(..CHUNK).collect());
             }
-            set.older.insert(key, values.into());
+            self.older.insert(key, values.into());
         } else {
-            let Err(at) = set.tail.binary_search(&value) else { return };
-            set.tail.insert(at, value);
-            if set.tail.is_full() {
+            let Err(at) = self.tail.binary_search(&value) else { return };
+            self.tail.insert(at, value);
+            if self.tail.is_full() {
                 // The last one stays, so that the next value needs no search.
-                set.older.insert(set.tail[CHUNK - 2], set.tail[..CHUNK - 1].into());
-                set.tail.drain(..CHUNK - 1);
+                self.older.insert(self.tail[CHUNK - 2], self.tail[..CHUNK - 1].into());
+                self.tail.drain(..CHUNK - 1);
             }
         }
-        set.len += 1;
+        self.len += 1;
     }
 
     pub(crate) fn remove(&mut self, value: &T) {
-        let set = triomphe::Arc::make_mut(&mut self.0);
-        if let Some((&key, chunk)) = set.chunk_of(*value) {
+        if let Some((&key, chunk)) = self.chunk_of(*value) {
             let Ok(at) = chunk.binary_search(value) else { return };
             let values = [&chunk[..at], &chunk[at + 1..]].concat();
             if values.is_empty() {
-                set.older.remove(&key);
+                self.older.remove(&key);
             } else {
-                set.older.insert(key, values.into());
+                self.older.insert(key, values.into());
             }
         } else {
-            let Ok(at) = set.tail.binary_search(value) else { return };
-            set.tail.remove(at);
+            let Ok(at) = self.tail.binary_search(value) else { return };
+            self.tail.remove(at);
         }
-        set.len -= 1;
+        self.len -= 1;
     }
 }
 

@@ -30,6 +30,20 @@ impl State {
         ready.into_iter()
     }
 
+    /// The number of a job's allocations that [serve](Self::serves).
+    pub fn serving_count(&self, id: &JobId, job: &Job) -> u32 {
+        let mut updates = job.versions.iter().map(|known| &known.spec.update);
+        if updates
+            .all(|update| update.strategy == UpdateStrategy::Rolling && update.steps.is_none())
+        {
+            self.totals_of(id).available
+        } else if self.is_steady(id, job) {
+            job.replicas()
+        } else {
+            self.live_of(id).filter(|alloc| self.serves(job, alloc)).count() as u32
+        }
+    }
+
     /// The two sets of a blue-green deployment; none if there isn't one.
     fn blue_green_sets(&self, job: &Job) -> Option<BlueGreenSets> {
         let latest = self.latest_deployment(job)?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 
+use super::allocations::table::{AllocIndex, JobAllocs, NodeAllocs};
 use super::backlog::Remainder;
-use super::chunk_set::ChunkSet;
 use super::dependencies::NeededBy;
 use super::expose::RouteOwners;
 use super::id_map::IdMap;
@@ -18,7 +18,7 @@ use super::runs::RunTable;
 use super::together::JobGroups;
 use super::variables::VariableTable;
 use super::znodes::{ZkImport, ZnodeTree};
-use super::{EventRecord, Job, NodeUse, Stamp, TimeSet};
+use super::{EventRecord, Job, Stamp, TimeSet};
 use crate::model::allocation::Allocation;
 use crate::model::configuration::PathSet;
 use crate::model::deployment::{Deployment, DeploymentId};
@@ -66,22 +66,16 @@ macro_rules! define_state {
             // Indexes, derived from `jobs`, `nodes` and `allocs`, and not part of a snapshot.
             pub(crate) needed_by: NeededBy,
             pub(crate) autoscaled: OrdSet<JobId>,
-            pub(crate) totals: crate::totals::TotalsIndex,
             pub(crate) groups: JobGroups,
             pub(crate) avoided_by: AvoidedBy,
             pub(crate) route_owners: RouteOwners,
             /// Services, system jobs and workflows that should run and have templates,
             /// with the paths that those read.
             pub(crate) configured: OrdMap<JobId, Arc<PathSet>>,
-            pub(crate) allocs_of_job: OrdMap<JobId, ChunkSet<AllocId>>,
-            pub(crate) allocs_on_node: OrdMap<NodeName, ChunkSet<AllocId>>,
-            /// Allocations that have not ended, by replica number, with their version.
-            pub(crate) live_of_job: OrdMap<JobId, ChunkSet<(u32, AllocId, u64)>>,
-            /// The number of those that are not ready, or are being moved or stopped.
-            pub(crate) unsteady_of_job: OrdMap<JobId, u32>,
-            /// The number of allocations that are complete.
-            pub(crate) complete_of_job: OrdMap<JobId, usize>,
-            pub(crate) uses: OrdMap<NodeName, NodeUse>,
+            pub(crate) job_allocs: AllocIndex<JobId, JobAllocs>,
+            pub(crate) node_allocs: AllocIndex<NodeName, NodeAllocs>,
+            /// The nodes that have lost a runtime.
+            pub(crate) degraded: OrdSet<NodeName>,
             pub(crate) draining: OrdSet<NodeName>,
         }
     };

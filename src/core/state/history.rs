@@ -55,12 +55,24 @@ pub(crate) enum HistoryRow {
     Deleted(ProjectName, DeletedProject),
 }
 
+/// Each event calls this, and `entry` alone would search twice.
+fn change_or_add<V: Clone + Default>(
+    map: &mut OrdMap<Option<ProjectName>, V>,
+    project: Option<&ProjectName>,
+    change: impl FnOnce(&mut V),
+) {
+    let key = project.cloned();
+    match map.get_mut(&key) {
+        Some(value) => change(value),
+        None => change(map.entry(key).or_default()),
+    }
+}
+
 impl HistoryTable {
     fn mark_expired(&mut self, record: &EventRecord) {
         let project = record.event.project();
         if project.is_some() || record.event == Event::Restored {
-            let last = self.expired.entry(project.cloned()).or_default();
-            *last = record.index.max(*last);
+            change_or_add(&mut self.expired, project, |last| *last = record.index.max(*last));
         }
     }
 
@@ -138,7 +150,7 @@ impl State {
 
     /// Adds an event, and returns the work of keeping an older one.
     pub(crate) fn push_event(&mut self, record: Arc<EventRecord>) -> u64 {
-        *self.history.recent.entry(record.event.project().cloned()).or_default() += 1;
+        change_or_add(&mut self.history.recent, record.event.project(), |count| *count += 1);
         let oldest = if self.events.len() >= EVENTS_KEPT { self.events.pop_front() } else { None };
         self.events.push_back(record);
         oldest.map_or(0, |oldest| self.keep_older_event(oldest))
@@ -156,7 +168,9 @@ impl State {
         if self.format() < FOURTH {
             return 0;
         }
-        self.history.expired.entry(None).or_insert(record.index - 1);
+        if !self.history.expired.contains_key(&None) {
+            self.history.expired.insert(None, record.index - 1);
+        }
         if let Some(name) = &owner
             && (self.projects.get(name).is_none()
                 || self.earlier_project_end(name).is_some_and(|end| record.index <= end.event))

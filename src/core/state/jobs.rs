@@ -280,7 +280,7 @@ impl ApplyContext<'_> {
 
     /// Counts the work of scanning the allocations of a job.
     pub(super) fn count_allocs_of(&self, id: &JobId) {
-        let count = self.state.allocs_of_job.get(id).map_or(0, |ids| ids.len());
+        let count = self.state.alloc_ids_of(id).map_or(0, |ids| ids.len());
         self.work.add_each(count, cost::LOOKUP);
     }
 
@@ -702,7 +702,7 @@ impl ApplyContext<'_> {
             return;
         }
         let mut is_empty = self.remove_runs(id);
-        for &alloc in &self.state.allocs_of_job.get(id).cloned().unwrap_or_default() {
+        for &alloc in &self.state.alloc_ids_of(id).cloned().unwrap_or_default() {
             is_empty &= !self.must_pause();
             if !is_empty {
                 break;

@@ -19,10 +19,15 @@ use crate::model::time::{Millis, Timestamp};
 impl State {
     /// Adds or updates a node in its table and the index of drains.
     pub(super) fn insert_node(&mut self, node: Node) {
-        if node.drain.is_some() {
-            self.draining.insert(node.name.clone());
-        } else {
-            self.draining.remove(&node.name);
+        for (index, is_in) in [
+            (&mut self.draining, node.drain.is_some()),
+            (&mut self.degraded, node.runtimes_since.is_some()),
+        ] {
+            if is_in {
+                index.insert(node.name.clone())
+            } else {
+                index.remove(&node.name)
+            };
         }
         self.nodes.insert(node.name.clone(), Arc::new(node));
     }
@@ -190,7 +195,7 @@ impl ApplyContext<'_> {
         let mut complete: BTreeMap<JobId, BTreeSet<u32>> = BTreeMap::new();
         lost.retain(|alloc| {
             let of_job = || {
-                if self.state.complete_of_job.contains_key(&alloc.job) {
+                if self.state.totals_of(&alloc.job).count(AllocStatus::Complete) > 0 {
                     self.count_allocs_of(&alloc.job);
                     return self.state.complete_runs(&alloc.job);
                 }
@@ -322,6 +327,7 @@ impl ApplyContext<'_> {
         self.each_alloc(&self.ids_on(name), &AllocAction::Abandon);
         self.state.nodes.remove(name);
         self.state.draining.remove(name);
+        self.state.degraded.remove(name);
         self.state.projects.index_node(name, None);
         let message = self.remove_homes(name);
         self.leave_volumes(name);

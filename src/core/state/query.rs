@@ -6,7 +6,7 @@ use imbl::OrdSet;
 
 use super::access::AccessTable;
 use super::certificates::CertificateTable;
-use super::chunk_set::ChunkSet;
+
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{Allocation, Assignment, Desired};
@@ -194,6 +194,19 @@ impl State {
         self.draining.iter().filter_map(|name| self.nodes.get(name))
     }
 
+    /// Whether replicas may have to leave a node: it has a drain, has lost a runtime, or is reserved
+    /// for a project.
+    pub fn is_restricted(&self, node: &NodeName) -> bool {
+        self.draining.contains(node)
+            || self.degraded.contains(node)
+            || self.projects.is_reserved(node)
+    }
+
+    /// Whether there is such a node.
+    pub fn has_restricted_nodes(&self) -> bool {
+        !(self.draining.is_empty() && self.degraded.is_empty() && self.projects.owners.is_empty())
+    }
+
     /// The number of allocations, including ended ones.
     pub fn alloc_count(&self) -> usize {
         self.allocs.len()
@@ -201,12 +214,12 @@ impl State {
 
     /// The number of a job's allocations that have not ended.
     pub fn live_count(&self, job: &JobId) -> usize {
-        self.live_of_job.get(job).map_or(0, ChunkSet::len)
+        self.job_allocs.get(job).map_or(0, |row| row.live.len())
     }
 
     /// The number of those that are not ready, or are being moved or stopped.
     pub fn unsteady_count(&self, job: &JobId) -> usize {
-        self.unsteady_of_job.get(job).map_or(0, |count| *count as usize)
+        self.job_allocs.get(job).map_or(0, |row| row.unsteady)
     }
 
     /// An allocation.
@@ -221,28 +234,38 @@ impl State {
 
     /// A job's allocations, oldest first, including ended ones.
     pub fn allocs_of(&self, job: &JobId) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
-        let ids = self.allocs_of_job.get(job);
+        let ids = self.alloc_ids_of(job);
         ids.into_iter().flatten().filter_map(|id| self.allocs.get(id))
     }
 
     /// The same, newest first.
     pub fn newest_of(&self, job: &JobId) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
-        let ids = self.allocs_of_job.get(job).map(|ids| ids.iter().rev());
+        let ids = self.alloc_ids_of(job).map(|ids| ids.iter().rev());
         ids.into_iter().flatten().filter_map(|id| self.allocs.get(id))
     }
 
     /// A job's allocations that have not ended, by replica number.
     pub fn live_of(&self, job: &JobId) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
-        let ids = self.live_of_job.get(job);
-        ids.into_iter().flatten().filter_map(|(_, id, _)| self.allocs.get(id))
+        self.live_keys(job).filter_map(|(_, id, _)| self.allocs.get(&id))
+    }
+
+    /// Replica number, ID and version of each of those. Reads none of them.
+    pub fn live_keys(&self, job: &JobId) -> impl Iterator<Item = (u32, AllocId, u64)> + use<'_> {
+        self.job_allocs.get(job).into_iter().flat_map(|row| &row.live).copied()
+    }
+
+    /// A job's allocations that have ended, or are being moved or stopped; oldest first.
+    pub fn leaving_of(&self, job: &JobId) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
+        let ids = self.job_allocs.get(job).into_iter().flat_map(|row| &row.leaving);
+        ids.filter_map(|id| self.allocs.get(id))
     }
 
     /// Whether each of a service's replicas has one allocation of the current version that is ready
     /// and stays, and there is no other. Reads none of them.
     pub fn is_steady(&self, id: &JobId, job: &Job) -> bool {
-        let live = self.live_of_job.get(id).into_iter().flatten();
-        let current = live.map(|(index, _, version)| job.runs_current(*version).then_some(*index));
-        !self.unsteady_of_job.contains_key(id) && current.eq((0..job.replicas()).map(Some))
+        let live = self.live_keys(id);
+        let current = live.map(|(index, _, version)| job.runs_current(version).then_some(index));
+        self.unsteady_count(id) == 0 && current.eq((0..job.replicas()).map(Some))
     }
 
     /// Those of one replica.
@@ -253,7 +276,7 @@ impl State {
     ) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
         let mut ids = Vec::new();
         // New replicas usually have higher numbers than all others.
-        if let Some(live) = self.live_of_job.get(job)
+        if let Some(live) = self.job_allocs.get(job).map(|row| &row.live)
             && live.last().is_some_and(|last| last.0 >= index)
         {
             ids.extend(live.iter_from((index, AllocId(0), 0)).take_while(|one| one.0 == index));
@@ -263,7 +286,7 @@ impl State {
 
     /// A node's allocations, oldest first, including ended ones.
     pub fn allocs_on(&self, node: &NodeName) -> impl Iterator<Item = &Arc<Allocation>> + use<'_> {
-        let ids = self.allocs_on_node.get(node);
+        let ids = self.alloc_ids_on(node);
         ids.into_iter().flatten().filter_map(|id| self.allocs.get(id))
     }
 
@@ -276,7 +299,7 @@ impl State {
 
     /// The reserved resources of a node.
     pub fn node_use(&self, node: &NodeName) -> NodeUse {
-        self.uses.get(node).cloned().unwrap_or_default()
+        self.node_allocs.get(node).map(|row| row.used.clone()).unwrap_or_default()
     }
 
     /// The assignments of a node's agent, by allocation.
@@ -372,6 +395,23 @@ impl State {
             Err(_) => 0,
         }
     }
+}
+
+/// Brings allocations into the CPU's cache. In a large cluster each read misses it several times, and
+/// only short loops let those misses overlap.
+pub fn prefetch<'s>(allocs: impl Iterator<Item = &'s Arc<Allocation>>) -> Vec<&'s Allocation> {
+    let allocs: Vec<&Allocation> = allocs.map(|alloc| &**alloc).collect();
+    for one in &allocs {
+        std::hint::black_box((
+            one.id,
+            one.status,
+            one.previous,
+            one.grant.generation,
+            one.notes.len(),
+            one.reserved.memory,
+        ));
+    }
+    allocs
 }
 
 struct HashWriter(xxhash_rust::xxh3::Xxh3);

@@ -174,7 +174,7 @@ impl SharedRowData {
 }
 
 fn step_of(alloc: &Allocation) -> Option<(JobId, u16)> {
-    Some((alloc.job.clone(), alloc.grant.attempt.as_ref()?.step))
+    alloc.grant.attempt.as_ref().map(|attempt| (alloc.job.clone(), attempt.step))
 }
 
 /// Writes the whole state.

@@ -1,18 +1,18 @@
 //! Totals of each job's allocations, so that lists and metrics need not read them, and checkpoints,
 //! with which a follower that has missed events finds the jobs that changed.
-//!
-//! Both are derived, and `apply` decides nothing by them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::allocations::table::{AllocIndex, JobAllocs};
 use super::{Job, State};
 use crate::model::allocation::{AllocStatus, Allocation, Health};
 use crate::model::deployment::{Deployment, DeploymentId};
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::Node;
+use crate::model::project::Project;
 use crate::model::resources::Resources;
 
 const STATUSES: usize = AllocStatus::Lost as usize + 1;
@@ -35,6 +35,12 @@ impl AllocTotals {
         self.by_status[status as usize]
     }
 
+    /// Counts an allocation that is added, changed or removed.
+    pub(crate) fn update(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
+        before.into_iter().for_each(|alloc| self.add(alloc, -1));
+        now.into_iter().for_each(|alloc| self.add(alloc, 1));
+    }
+
     fn add(&mut self, alloc: &Allocation, sign: i32) {
         let add = |sum: &mut u32, counts: bool| {
             *sum = sum.saturating_add_signed(sign * i32::from(counts));
@@ -51,29 +57,19 @@ impl AllocTotals {
     }
 }
 
-/// The totals of all jobs that have allocations. Each change of an allocation gives its job's row
-/// another address than it has in any clone.
+/// The nodes and projects of a state, to compare with a later one.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct TotalsIndex(OrdMap<JobId, Arc<AllocTotals>>);
+pub struct FleetCheckpoint(OrdMap<NodeName, Arc<Node>>, OrdMap<ProjectName, Arc<Project>>);
 
-impl TotalsIndex {
-    /// Counts an allocation that is added, changed or removed.
-    pub(crate) fn update(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
-        let Some(Allocation { job, .. }) = now.or(before) else { return };
-        let update = |totals: &mut AllocTotals| {
-            before.into_iter().for_each(|alloc| totals.add(alloc, -1));
-            now.into_iter().for_each(|alloc| totals.add(alloc, 1));
-        };
-        if let Some(totals) = self.0.get_mut(job) {
-            update(Arc::make_mut(totals));
-            if totals.by_status == [0; STATUSES] {
-                self.0.remove(job);
-            }
-        } else {
-            let mut totals = AllocTotals::default();
-            update(&mut totals);
-            self.0.insert(job.clone(), Arc::new(totals));
-        }
+impl FleetCheckpoint {
+    /// Takes constant time.
+    pub fn of(state: &State) -> Self {
+        Self(state.nodes.clone(), state.projects.all.clone())
+    }
+
+    /// Whether none of them has changed.
+    pub fn is_current(&self, state: &State) -> bool {
+        self.0.ptr_eq(&state.nodes) && self.1.ptr_eq(&state.projects.all)
     }
 }
 
@@ -84,27 +80,28 @@ pub struct JobCheckpoint {
     jobs: OrdMap<JobId, Arc<Job>>,
     deployments: OrdMap<DeploymentId, Arc<Deployment>>,
     nodes: OrdMap<NodeName, Arc<Node>>,
-    totals: TotalsIndex,
+    allocs: AllocIndex<JobId, JobAllocs>,
 }
 
-fn is_same<T>(one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
-    one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
+fn is_same<T, P: std::ops::Deref<Target = T>>(one: Option<&P>, other: Option<&P>) -> bool {
+    let address = |row: &P| std::ptr::from_ref::<T>(row);
+    one.map(address) == other.map(address)
 }
 
 impl State {
     /// The totals of a job's allocations.
     pub fn totals_of(&self, job: &JobId) -> AllocTotals {
-        self.totals.0.get(job).map(|totals| **totals).unwrap_or_default()
+        self.job_allocs.get(job).map(|row| row.totals).unwrap_or_default()
     }
 
     /// Those of each job that has allocations.
     pub fn totals(&self) -> impl Iterator<Item = (&JobId, &AllocTotals)> {
-        self.totals.0.iter().map(|(id, totals)| (id, &**totals))
+        self.job_allocs.iter().map(|(id, row)| (id, &row.totals))
     }
 
     /// The jobs that have allocations, by number of replicas, then by age.
     pub fn smallest_jobs_first(&self) -> Vec<&JobId> {
-        let mut ids: Vec<&JobId> = self.totals.0.keys().collect();
+        let mut ids: Vec<&JobId> = self.job_allocs.keys().collect();
         ids.sort_by_cached_key(|id| self.job(id).map(|job| (job.replicas(), job.created_at)));
         ids
     }
@@ -115,7 +112,7 @@ impl State {
             jobs: self.jobs.clone(),
             deployments: self.deployments.clone(),
             nodes: self.nodes.clone(),
-            totals: self.totals.clone(),
+            allocs: self.job_allocs.clone(),
         }
     }
 
@@ -129,7 +126,7 @@ impl State {
             |id: &DeploymentId| is_same(self.deployments.get(id), earlier.deployments.get(id));
         let changed = self.jobs.iter().filter(|&(id, job)| {
             !(is_same(Some(job), earlier.jobs.get(id))
-                && is_same(self.totals.0.get(id), earlier.totals.0.get(id))
+                && is_same(self.job_allocs.get(id), earlier.allocs.get(id))
                 && job.deployments.iter().all(is_same_deployment))
         });
         let deleted = earlier.jobs.keys().filter(|id| !self.jobs.contains_key(*id));

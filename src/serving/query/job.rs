@@ -402,7 +402,7 @@ pub fn missing(state: &State, id: &JobId, job: &Job) -> Vec<u32> {
             return (0..job.replicas()).collect();
         }
     }
-    let mut live: Vec<u32> = state.live_of(id).map(|alloc| alloc.index).collect();
+    let mut live: Vec<u32> = state.live_keys(id).map(|(index, ..)| index).collect();
     live.dedup();
     // The usual case, decided without listing all replicas.
     if job.spec().kind != JobKind::System && live.len() as u32 >= job.replicas() {

@@ -1,12 +1,11 @@
 //! What it costs to preempt an allocation: its priority, and then the harm to its job.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::fleet::Fleet;
 use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, NodeName};
 use crate::state::{Job, State};
 
 /// From the least to the worst.
@@ -37,55 +36,96 @@ pub(super) fn usual_harm(state: &State, alloc: &Allocation) -> Harm {
     }
 }
 
-impl<'s> Fleet<'s> {
+/// An active allocation, with all that its cost depends on.
+#[derive(Clone, Copy)]
+pub(super) struct Preemptible<'s> {
+    pub(super) alloc: &'s Allocation,
+    pub(super) priority: u8,
+    harm: Harm,
+    /// If it serves, its service decides the harm: its position in [`VictimCosts::services`].
+    service: Option<usize>,
+}
+
+struct ReadyReplicas {
+    /// Without the victims of this pass.
+    count: i64,
+    minimum: i64,
+}
+
+/// What a pass has read about possible victims. It examines a node again after each preemption.
+#[derive(Default)]
+pub(super) struct VictimCosts<'s> {
+    services: Vec<ReadyReplicas>,
+    positions: BTreeMap<&'s JobId, usize>,
+    /// Without the victims of this pass.
+    nodes: BTreeMap<&'s NodeName, Vec<Preemptible<'s>>>,
+}
+
+impl<'s> VictimCosts<'s> {
+    pub(super) fn read(&mut self, state: &'s State, alloc: &'s Allocation) -> Preemptible<'s> {
+        let (harm, service) = match (usual_harm(state, alloc), state.job(&alloc.job)) {
+            (Harm::BelowMinimum, Some(job)) if state.serves(job, alloc) => {
+                let position = self.positions.entry(&alloc.job).or_insert_with(|| {
+                    let count = state.serving_count(&alloc.job, job).into();
+                    self.services
+                        .push(ReadyReplicas { count, minimum: job.min_available().into() });
+                    self.services.len() - 1
+                });
+                (Harm::None, Some(*position))
+            }
+            (Harm::BelowMinimum, _) => (Harm::None, None),
+            (harm, _) => (harm, None),
+        };
+        Preemptible { alloc, priority: state.priority_of(alloc), harm, service }
+    }
+
     /// The cost of each allocation if they stop from the newest to the oldest; the cheapest first.
-    pub(super) fn victim_costs(
-        &mut self,
-        mut allocs: Vec<&'s Allocation>,
-    ) -> Vec<(VictimCost, &'s Allocation)> {
-        let (state, mut ready) = (self.state, BTreeMap::new());
-        allocs.sort_unstable_by_key(|alloc| Reverse(alloc.id));
-        let mut harm =
-            |alloc: &'s Allocation| match (usual_harm(state, alloc), state.job(&alloc.job)) {
-                (Harm::BelowMinimum, Some(job)) if state.serves(job, alloc) => {
-                    let left = ready
-                        .entry(&alloc.job)
-                        .or_insert_with(|| self.ready_count(&alloc.job, job));
-                    *left = left.saturating_sub(1);
-                    match *left {
-                        0 => Harm::LastReady,
-                        left if left < job.min_available() => Harm::BelowMinimum,
-                        _ => Harm::None,
-                    }
+    /// `allocs` has the oldest first.
+    pub(super) fn of(&mut self, allocs: &[Preemptible<'s>]) -> Vec<(VictimCost, &'s Allocation)> {
+        let costs = allocs.iter().rev().map(|one| {
+            let harm = one.service.map_or(one.harm, |service| {
+                let ready = &mut self.services[service];
+                ready.count -= 1;
+                match ready.count {
+                    ..=0 => Harm::LastReady,
+                    left if left < ready.minimum => Harm::BelowMinimum,
+                    _ => Harm::None,
                 }
-                (Harm::BelowMinimum, _) => Harm::None,
-                (harm, _) => harm,
-            };
-        let costs =
-            allocs.into_iter().map(|alloc| ((state.priority_of(alloc), harm(alloc)), alloc));
+            });
+            ((one.priority, harm), one.alloc)
+        });
         let mut costs: Vec<_> = costs.collect();
+        allocs.iter().filter_map(|one| one.service).for_each(|at| self.services[at].count += 1);
         costs.sort_by_key(|(cost, _)| *cost);
         costs
     }
+}
 
-    /// The ready replicas of a service that this pass has not preempted.
-    fn ready_count(&mut self, id: &'s JobId, job: &Job) -> u32 {
-        let (state, cache) = (self.state, &mut self.preemption);
-        let count = || {
-            if state.is_steady(id, job) {
-                return job.replicas();
-            }
-            state.live_of(id).filter(|alloc| state.serves(job, alloc)).count() as u32
-        };
-        let taken = cache.ready_victims.get(id).copied().unwrap_or(0);
-        cache.ready.entry(id).or_insert_with(count).saturating_sub(taken)
+impl<'s> Fleet<'s> {
+    /// The allocations of a node that this pass can still preempt, oldest first.
+    pub(super) fn preemptible_on(&mut self, node: &'s NodeName) -> Vec<Preemptible<'s>> {
+        let (costs, victims) = (&mut self.preemption.costs, &self.preemption.victims);
+        if let Some(known) = costs.nodes.get(node) {
+            return known.clone();
+        }
+        let active = self
+            .state
+            .allocs_on(node)
+            .filter(|alloc| alloc.is_active() && !victims.contains(&alloc.id));
+        let all: Vec<_> = active.map(|alloc| costs.read(self.state, alloc)).collect();
+        costs.nodes.insert(node, all.clone());
+        all
     }
 
     /// Counts a victim of this pass, or with -1 takes that back.
-    pub(super) fn count_victim(&mut self, alloc: &'s Allocation, by: i32) {
-        if self.state.job(&alloc.job).is_some_and(|job| self.state.serves(job, alloc)) {
-            let taken = self.preemption.ready_victims.entry(&alloc.job).or_default();
-            *taken = taken.saturating_add_signed(by);
+    pub(super) fn count_victim(&mut self, alloc: &'s Allocation, by: i64) {
+        let costs = &mut self.preemption.costs;
+        if let Some(service) = costs.read(self.state, alloc).service {
+            costs.services[service].count -= by;
+        }
+        match costs.nodes.get_mut(&alloc.node) {
+            Some(known) if by > 0 => known.retain(|one| !std::ptr::eq(one.alloc, alloc)),
+            _ => drop(costs.nodes.remove(&alloc.node)),
         }
     }
 }

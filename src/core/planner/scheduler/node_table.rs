@@ -40,6 +40,24 @@ impl Domains {
     }
 }
 
+/// A number for each node. Only pages that are used take memory, since most jobs are small.
+#[derive(Default)]
+pub(super) struct NodeCounts(Vec<Option<Box<[u32; Self::PAGE]>>>);
+
+impl NodeCounts {
+    const PAGE: usize = 64;
+
+    pub(super) fn get(&self, at: NodeIndex) -> u32 {
+        self.0.get(at / Self::PAGE).and_then(Option::as_ref).map_or(0, |page| page[at % Self::PAGE])
+    }
+
+    pub(super) fn get_mut(&mut self, at: NodeIndex) -> &mut u32 {
+        self.0.resize(self.0.len().max(at / Self::PAGE + 1), None);
+        &mut self.0[at / Self::PAGE].get_or_insert_with(|| Box::new([0; Self::PAGE]))
+            [at % Self::PAGE]
+    }
+}
+
 /// What a node has of a job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum JobPresence {
@@ -63,7 +81,7 @@ impl NodeTable {
     /// The bucket that has a name, or would get it.
     fn bucket(&self, name: &NodeName) -> usize {
         let mask = self.by_name.len().saturating_sub(1);
-        let mut bucket = xxh3_64(name.as_str().as_bytes()) as usize & mask;
+        let mut bucket = xxh3_64(name.padded_bytes()) as usize & mask;
         while matches!(self.by_name.get(bucket), Some(Some((other, _))) if other != name) {
             bucket = (bucket + 1) & mask;
         }
@@ -108,6 +126,10 @@ impl NodeTable {
         });
         self.presence = cache;
         presence
+    }
+
+    pub(super) fn invalidate_all_presence(&mut self) {
+        self.presence.clear();
     }
 
     /// Called when an allocation of the job has changed.

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use super::fleet::{Fleet, FleetJobView, add_replica};
 use super::gpus::tightest_devices;
+use super::harm::VictimCosts;
 use super::node_table::NodeIndex;
 use super::ports::choose_ports;
 use super::victims::{VictimSearch, VictimSet};
@@ -48,9 +49,7 @@ pub(super) struct PreemptionCache<'s> {
     stopping: Option<BTreeMap<NodeIndex, Vec<&'s Allocation>>>,
     /// Allocations that this pass preempts.
     pub(super) victims: BTreeSet<AllocId>,
-    /// By service: its ready replicas, and how many of them this pass preempts.
-    pub(super) ready: BTreeMap<&'s JobId, u32>,
-    pub(super) ready_victims: BTreeMap<&'s JobId, u32>,
+    pub(super) costs: VictimCosts<'s>,
     /// The number of its preemptions, weighted.
     pub(super) work: usize,
     /// Jobs with allocations: the lowest priority first, then the one with the youngest.
@@ -303,11 +302,8 @@ impl<'s> Fleet<'s> {
     ) -> Option<VictimSet> {
         let state = self.state;
         let node = state.node(&self.view.nodes[at].name)?;
-        let all = state
-            .allocs_on(&node.name)
-            .filter(|alloc| !self.preemption.victims.contains(&alloc.id));
-        let all = all.map(|alloc| &**alloc).collect();
-        let all = self.victim_costs(all);
+        let all = self.preemptible_on(&node.name);
+        let all = self.preemption.costs.of(&all);
         let used = self.projected_use(at).into_owned();
         let (mut then, mut borrowed) = (used.clone(), Vec::new());
         for (cost, alloc) in all {

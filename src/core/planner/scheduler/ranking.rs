@@ -68,10 +68,6 @@ impl TournamentTree {
         })
     }
 
-    fn get(&self, position: usize) -> f64 {
-        self.0[self.0.len() / 2 + position]
-    }
-
     fn set(&mut self, position: usize, mut score: f64) {
         let mut at = self.0.len() / 2 + position;
         while at > 0 && self.0[at] != score {
@@ -184,16 +180,15 @@ impl<'s> Fleet<'s> {
         }
         let suitable = job.suitable.clone();
         let trees = suitable.groups.iter().map(|group| {
-            TournamentTree::new(group.nodes.iter().map(|at| self.fit_bound(job, request, *at)))
+            TournamentTree::new(group.nodes.iter().map(|at| {
+                let fit = self.fit_bound(job, request, *at);
+                match job.spread.count_on(*at) {
+                    0 => fit,
+                    count => fit + job.spread.apart_score(count),
+                }
+            }))
         });
-        let mut trees: Vec<_> = trees.collect();
-        for (at, count) in job.spread.counts() {
-            if let Some((group, position)) = suitable.positions[at] {
-                let (tree, position) = (&mut trees[group as usize], position as usize);
-                tree.set(position, tree.get(position) + job.spread.apart_score(count));
-            }
-        }
-        NodeRanking { trees, seen, index: None }
+        NodeRanking { trees: trees.collect(), seen, index: None }
     }
 
     /// At least the score for how well the replica fills a node. This is the loop over all nodes.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::node_table::{Domains, JobPresence, NodeIndex, NodeTable};
+use super::node_table::{Domains, JobPresence, NodeCounts, NodeIndex, NodeTable};
 use super::refusal::refusal_of_job;
 use super::{NodeRefusal, PlacementRequest, score};
 use crate::model::allocation::Allocation;
@@ -14,13 +14,14 @@ use crate::model::node::Node;
 use crate::model::placement::AvoidRule;
 use crate::model::resources::Resources;
 use crate::state::State;
+use crate::state::query::prefetch;
 
 /// The distribution of a job's replicas. For spreading, those that are being stopped don't count.
 pub(super) struct ReplicaSpread<'s> {
     spec: &'s JobSpec,
     /// What one replica reserves.
     pub(super) size: Resources,
-    nodes: BTreeMap<NodeIndex, u32>,
+    nodes: NodeCounts,
     total: u32,
     /// For each subject to spread over.
     spread: Vec<DomainCounts<'s>>,
@@ -125,13 +126,13 @@ impl<'s> ReplicaSpread<'s> {
                 .iter()
                 .map(|other| (other, nodes.presence(state, other)))
                 .collect(),
-            nodes: BTreeMap::new(),
+            nodes: NodeCounts::default(),
             total: 0,
             spread,
             limited,
             leaving: BTreeSet::new(),
         };
-        let live: Vec<_> = state.live_of(job).collect();
+        let live = prefetch(state.live_of(job));
         let replaced: BTreeSet<AllocId> = live
             .iter()
             .filter(|alloc| alloc.is_active())
@@ -148,7 +149,7 @@ impl<'s> ReplicaSpread<'s> {
                 replica_spread.add(at);
             } else {
                 replica_spread.leaving.insert(alloc.id);
-                *replica_spread.nodes.entry(at).or_default() += u32::from(!overlap);
+                *replica_spread.nodes.get_mut(at) += u32::from(!overlap);
             }
         }
         replica_spread
@@ -157,7 +158,7 @@ impl<'s> ReplicaSpread<'s> {
     fn count(&mut self, at: NodeIndex, by: i32) {
         let domains = self.spread.iter_mut().chain(&mut self.limited);
         let domains = domains.map(|one| &mut one.counts[one.domains.of(at)]);
-        for count in domains.chain([self.nodes.entry(at).or_default(), &mut self.total]) {
+        for count in domains.chain([self.nodes.get_mut(at), &mut self.total]) {
             *count = count.saturating_add_signed(by);
         }
     }
@@ -260,12 +261,7 @@ impl<'s> ReplicaSpread<'s> {
     }
 
     pub(super) fn count_on(&self, at: NodeIndex) -> u32 {
-        self.nodes.get(&at).copied().unwrap_or(0)
-    }
-
-    /// Its nodes, each with the number of replicas.
-    pub(super) fn counts(&self) -> impl Iterator<Item = (NodeIndex, u32)> {
-        self.nodes.iter().map(|(at, count)| (*at, *count))
+        self.nodes.get(at)
     }
 
     /// The score of a node with this many replicas. Runs with GPUs are packed instead, since they

@@ -84,7 +84,9 @@ impl<'s> Fleet<'s> {
             let Some((best, at)) = ranking.by_cost.first() else { break None };
             // Replicas on other nodes may have used up a limit, the guarantee or spare replicas since.
             let victims = best.victims.iter().filter_map(|id| Some(&**state.alloc(*id)?));
-            let (at, victims) = (*at, self.victim_costs(victims.collect()));
+            let costs = &mut self.preemption.costs;
+            let victims: Vec<_> = victims.map(|alloc| costs.read(state, alloc)).collect();
+            let (at, victims) = (*at, costs.of(&victims));
             if job.spread.refusal(request, at, &self.view.nodes[at]).is_none()
                 && victims.iter().all(|(_, alloc)| self.accounts.outranks(request, alloc))
                 && victims.iter().rev().map(|(cost, _)| cost).le(&best.costs)
@@ -118,20 +120,15 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         at: NodeIndex,
     ) -> Option<VictimSet> {
-        let (state, node) = (self.state, self.state.node(&self.view.nodes[at].name)?);
+        let node = self.state.node(&self.view.nodes[at].name)?;
         if job.spread.refusal(request, at, node).is_some() {
             return None;
         }
-        let weaker = state
-            .allocs_on(&node.name)
-            .filter(|alloc| alloc.is_active() && !self.preemption.victims.contains(&alloc.id))
-            .map(|alloc| &**alloc)
-            .filter(|alloc| {
-                state.priority_of(alloc) < request.spec.priority
-                    && self.accounts.outranks(request, alloc)
-            })
-            .collect();
-        let weaker = self.victim_costs(weaker);
+        let mut weaker = self.preemptible_on(&node.name);
+        weaker.retain(|one| {
+            one.priority < request.spec.priority && self.accounts.outranks(request, one.alloc)
+        });
+        let weaker = self.preemption.costs.of(&weaker);
         let used = self.projected_use(at);
         let mut empty = (*used).clone();
         weaker.iter().for_each(|(_, alloc)| empty.release(alloc));

@@ -117,7 +117,7 @@ impl VictimSearch {
             if chosen > 0 { lack(range, ports_used, chosen) } else { 0 },
         ];
         let capacity = [all.cpu_milli, all.memory, all.disk, all.gpu_total_milli(), range];
-        let (mut must, mut may) = (Vec::new(), Vec::new());
+        let (mut must, mut may) = (Vec::new(), Vec::with_capacity(weaker.len()));
         for (cost, alloc) in weaker {
             let held = alloc.reserved;
             let gives = [
@@ -144,7 +144,7 @@ impl VictimSearch {
     /// The best choice; with too many combinations, the best of those that were tried.
     pub(super) fn run(&self) -> Option<VictimSet> {
         let mut order: Vec<usize> = (0..self.optional.len()).collect();
-        let kind = |at: &usize| (Reverse(self.optional[*at].cost), self.optional[*at].frees);
+        let kind = |at: &usize| (Reverse(self.optional[*at].cost), &self.optional[*at].frees);
         order.sort_by_key(kind);
         let mut classes: Vec<VictimClass<'_>> = Vec::new();
         let mut later = [0; 5];

@@ -15,6 +15,7 @@ use super::suitable::SuitableCache;
 use crate::model::allocation::Allocation;
 use crate::model::name::AllocId;
 use crate::model::resources::Resources;
+use crate::state::totals::FleetCheckpoint;
 use crate::state::{AllocChange, Event, NodeUse, State};
 
 /// What the scheduler keeps between passes. A plan is the same with a kept and with a new one.
@@ -23,6 +24,7 @@ pub struct FleetView {
     /// Cluster ID, format and last event of the state that it follows; none before its first use.
     position: Option<(u64, u32, u64)>,
     has_current_nodes: bool,
+    checkpoint: FleetCheckpoint,
     pub(super) nodes: NodeTable,
     pub(super) capacity: Resources,
     /// By node; during a pass, with its placements.
@@ -40,7 +42,7 @@ pub struct FleetView {
 /// The allocations that were ordered to stop, and have not ended.
 pub(super) fn stopping_allocs(state: &State) -> impl Iterator<Item = &Arc<Allocation>> {
     let unsteady = state.jobs().filter(|(id, _)| state.unsteady_count(id) > 0);
-    unsteady.flat_map(|(id, _)| state.live_of(id)).filter(|alloc| is_stopping(alloc))
+    unsteady.flat_map(|(id, _)| state.leaving_of(id)).filter(|alloc| is_stopping(alloc))
 }
 
 fn is_stopping(alloc: &Allocation) -> bool {
@@ -54,6 +56,9 @@ impl FleetView {
         let continues =
             (cluster, format) == (state.cluster_id(), state.format()) && seen <= state.last_event();
         let Some(events) = state.events_after(seen).ok().filter(|_| continues) else {
+            if continues && self.has_current_nodes && self.checkpoint.is_current(state) {
+                return self.read_allocations(state);
+            }
             *self = Self::default();
             return;
         };
@@ -111,6 +116,7 @@ impl FleetView {
         if !self.has_current_nodes {
             self.read_nodes(state);
         }
+        self.checkpoint = FleetCheckpoint::of(state);
         while let Some(at) = self.stale.pop() {
             let node = &self.nodes[at];
             self.is_stale[at] = false;
@@ -120,6 +126,15 @@ impl FleetView {
                 demand.read_node(state, at, node);
             }
         }
+    }
+
+    /// After missed events of which none has changed a node or a project.
+    fn read_allocations(&mut self, state: &State) {
+        (self.position, self.gpu_demand, self.stopping, self.census) = Default::default();
+        self.nodes.invalidate_all_presence();
+        self.occupants.fill(None);
+        (0..self.nodes.len()).for_each(|at| self.mark_stale(at));
+        self.refresh(state);
     }
 
     fn read_nodes(&mut self, state: &State) {

@@ -149,7 +149,7 @@ impl ApplyContext<'_> {
             return self.place_step(row, cell);
         }
         let job = self.state.jobs.get(&row.job)?.clone();
-        let node = self.state.nodes.get(&row.node)?.clone();
+        let node = self.state.nodes.get(&row.node)?;
         let current = job.current();
         let latest = self.state.latest_deployment(&job);
         let back = latest.and_then(|latest| latest.from);
@@ -162,7 +162,7 @@ impl ApplyContext<'_> {
         let planned = row.version == current.version
             || Some(row.version) == back
             || stands_in() == Some(true);
-        let is_open = node.is_schedulable() || self.state.resumes_on(&row.job, row.index, &node);
+        let is_open = node.is_schedulable() || self.state.resumes_on(&row.job, row.index, node);
         if !planned || !job.active() || !is_open {
             return None;
         }
@@ -186,7 +186,7 @@ impl ApplyContext<'_> {
         if home.is_none() && group.is_some_and(|node| *node != row.node) {
             return None;
         }
-        let reservation = self.state.fits_on(&node, spec, &row)?;
+        let reservation = self.state.fits_on(node, spec, &row)?;
         let previous = row.previous.and_then(|id| self.state.allocs.get(&id)).cloned();
         let at = self.stamp.at;
         let batch = matches!(spec.kind, JobKind::Batch { .. });
@@ -215,8 +215,8 @@ impl ApplyContext<'_> {
         };
         let images = self.state.image_choices(&job, row.version, &row.node);
         // The name in the table is shared by all its allocations.
-        let mut alloc =
-            self.new_alloc(Placement { node: node.name.clone(), ..row }, spec, reservation);
+        let row = Placement { node: node.name.clone(), ..row };
+        let mut alloc = self.new_alloc(row, spec, reservation);
         alloc.grant.images = images;
         alloc.failures = failures;
         alloc.failing_since = failing_since.or(in_a_row.map(|_| at));
@@ -286,8 +286,7 @@ impl ApplyContext<'_> {
     /// Counts the work of checking a placement, beyond that of its allocation.
     pub(crate) fn count_placement(&self, id: &JobId, spec: &JobSpec, node: &NodeName) {
         let state = &*self.state;
-        let on_node =
-            (spec.kind == JobKind::System).then(|| state.allocs_on_node.get(node)).flatten();
+        let on_node = (spec.kind == JobKind::System).then(|| state.alloc_ids_on(node)).flatten();
         let group = spec.placement.together.iter().flat_map(|name| state.group(&id.project, name));
         let in_group = group.map(|(id, _)| 1 + state.live_count(id));
         self.work

@@ -4,37 +4,81 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use crate::model::allocation::{AllocStatus, Allocation, Note};
-use crate::model::name::{AllocId, JobId};
+use crate::model::allocation::{Allocation, Note};
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::reason::Reason;
-use crate::state::State;
 use crate::state::chunk_set::ChunkSet;
+use crate::state::totals::AllocTotals;
+use crate::state::{NodeUse, State};
+
+/// An index with a row for each job or node that has allocations. Each change of a row gives it
+/// another address than it has in any clone.
+pub(crate) type AllocIndex<K, V> = OrdMap<K, triomphe::Arc<V>>;
+
+/// The allocations of a job.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct JobAllocs {
+    pub(crate) all: ChunkSet<AllocId>,
+    /// Those that have not ended, by replica number, with their version.
+    pub(crate) live: ChunkSet<(u32, AllocId, u64)>,
+    /// Those that have ended, or are being moved or stopped.
+    pub(crate) leaving: ChunkSet<AllocId>,
+    /// The number of live ones that are not ready, or are being moved or stopped.
+    pub(crate) unsteady: usize,
+    pub(crate) totals: AllocTotals,
+}
+
+/// The allocations of a node.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeAllocs {
+    pub(crate) all: ChunkSet<AllocId>,
+    pub(crate) used: NodeUse,
+}
 
 impl State {
     /// Adds or updates an allocation in its table and all indexes.
     pub(crate) fn put_alloc(&mut self, alloc: Allocation) {
         let alloc = Arc::new(alloc);
         let before = self.allocs.insert(alloc.id, alloc.clone());
-        if before.is_none() {
-            update(&mut self.allocs_of_job, &alloc.job, |ids| ids.insert(alloc.id));
-            update(&mut self.allocs_on_node, &alloc.node, |ids| ids.insert(alloc.id));
+        self.index_alloc(before.as_deref(), Some(&alloc));
+    }
+
+    fn index_alloc(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
+        let Some(alloc) = now.or(before) else { return };
+        let both = |is: fn(&Allocation) -> bool| (before.is_some_and(is), now.is_some_and(is));
+        let (exists, is_live) = (both(|_| true), both(|one| !one.ended()));
+        let is_leaving = both(|one| !one.is_active() || one.moving.is_some());
+        let is_unsteady = both(|one| !one.ended() && (!one.available() || one.moving.is_some()));
+        update(&mut self.job_allocs, &alloc.job, |row| {
+            update_set(&mut row.all, alloc.id, exists);
+            update_set(&mut row.live, (alloc.index, alloc.id, alloc.version), is_live);
+            update_set(&mut row.leaving, alloc.id, is_leaving);
+            row.unsteady = row.unsteady + usize::from(is_unsteady.1) - usize::from(is_unsteady.0);
+            row.totals.update(before, now);
+            !row.all.is_empty()
+        });
+        if is_live.0 != is_live.1 {
+            self.projects.count(alloc, is_live.1);
+        } else if exists.0 == exists.1 {
+            return;
         }
-        self.count_unsteady(before.as_deref(), Some(&alloc));
-        self.count_complete(before.as_deref(), Some(&alloc));
-        self.totals.update(before.as_deref(), Some(&alloc));
-        let held = before.is_some_and(|before| !before.ended());
-        if held == alloc.ended() {
-            self.projects.count(&alloc, !held);
-            update(&mut self.uses, &alloc.node, |used| {
-                if held { used.release(&alloc) } else { used.reserve(&alloc) }
-            });
-            let place = (alloc.index, alloc.id, alloc.version);
-            if held {
-                remove_from(&mut self.live_of_job, &alloc.job, place)
-            } else {
-                update(&mut self.live_of_job, &alloc.job, |live| live.insert(place));
+        update(&mut self.node_allocs, &alloc.node, |row| {
+            update_set(&mut row.all, alloc.id, exists);
+            match is_live {
+                (false, true) => row.used.reserve(alloc),
+                (true, false) => row.used.release(alloc),
+                _ => {}
             }
-        }
+            !row.all.is_empty()
+        });
+    }
+
+    pub(crate) fn alloc_ids_of(&self, job: &JobId) -> Option<&ChunkSet<AllocId>> {
+        self.job_allocs.get(job).map(|row| &row.all)
+    }
+
+    pub(crate) fn alloc_ids_on(&self, node: &NodeName) -> Option<&ChunkSet<AllocId>> {
+        self.node_allocs.get(node).map(|row| &row.all)
     }
 
     /// Adds an allocation of a snapshot, which shares long names with its job and node.
@@ -53,37 +97,9 @@ impl State {
         self.put_alloc(alloc);
     }
 
-    fn count_unsteady(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
-        let counts =
-            |alloc: &&Allocation| !alloc.ended() && (!alloc.available() || alloc.moving.is_some());
-        match (before.filter(counts), now.filter(counts)) {
-            (None, Some(alloc)) => {
-                update(&mut self.unsteady_of_job, &alloc.job, |count| *count += 1)
-            }
-            (Some(alloc), None) => match self.unsteady_of_job.get_mut(&alloc.job) {
-                Some(count @ 2..) => *count -= 1,
-                _ => drop(self.unsteady_of_job.remove(&alloc.job)),
-            },
-            _ => {}
-        }
-    }
-
-    fn count_complete(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
-        let counts = |alloc: &&Allocation| alloc.status == AllocStatus::Complete;
-        match (before.filter(counts), now.filter(counts)) {
-            (None, Some(alloc)) => *self.complete_of_job.entry(alloc.job.clone()).or_default() += 1,
-            (Some(alloc), None) => match self.complete_of_job.get_mut(&alloc.job) {
-                Some(count @ 2..) => *count -= 1,
-                _ => drop(self.complete_of_job.remove(&alloc.job)),
-            },
-            _ => {}
-        }
-    }
-
     /// The number of a job's ended allocations.
     pub fn ended_count(&self, job: &JobId) -> usize {
-        let all = self.allocs_of_job.get(job).map_or(0, ChunkSet::len);
-        all - self.live_count(job)
+        self.job_allocs.get(job).map_or(0, |row| row.all.len() - row.live.len())
     }
 
     /// Gives every order a new generation, since after a restore, agents may have newer orders than
@@ -101,45 +117,30 @@ impl State {
     pub(crate) fn remove_alloc(&mut self, id: AllocId) {
         let Some(alloc) = self.allocs.remove(&id) else { return };
         self.frameworks.close_task(&alloc);
-        remove_from(&mut self.allocs_of_job, &alloc.job, id);
-        remove_from(&mut self.allocs_on_node, &alloc.node, id);
-        self.count_unsteady(Some(&alloc), None);
-        self.count_complete(Some(&alloc), None);
-        self.totals.update(Some(&alloc), None);
-        if !alloc.ended() {
-            self.projects.count(&alloc, false);
-            remove_from(&mut self.live_of_job, &alloc.job, (alloc.index, id, alloc.version));
-            if let Some(used) = self.uses.get_mut(&alloc.node) {
-                used.release(&alloc);
-            }
-        }
-        if !self.allocs_on_node.contains_key(&alloc.node) {
-            self.uses.remove(&alloc.node);
-        }
+        self.index_alloc(Some(&alloc), None);
     }
 }
 
-/// Changes an entry of an index, or a new one. `entry` alone would search twice for an existing one.
+/// Changes a row, or a new one; `change` returns whether it stays. `entry` alone would search twice
+/// for an existing one.
 fn update<K: Ord + Clone, V: Clone + Default>(
-    index: &mut OrdMap<K, V>,
+    index: &mut AllocIndex<K, V>,
     key: &K,
-    change: impl FnOnce(&mut V),
+    change: impl FnOnce(&mut V) -> bool,
 ) {
-    match index.get_mut(key) {
-        Some(value) => change(value),
-        None => change(index.entry(key.clone()).or_default()),
+    let row = match index.get_mut(key) {
+        Some(row) => row,
+        None => index.entry(key.clone()).or_default(),
+    };
+    if !change(triomphe::Arc::make_mut(row)) {
+        index.remove(key);
     }
 }
 
-fn remove_from<K: Ord + Clone, V: Ord + Copy>(
-    index: &mut OrdMap<K, ChunkSet<V>>,
-    key: &K,
-    value: V,
-) {
-    if let Some(values) = index.get_mut(key) {
-        values.remove(&value);
-        if values.is_empty() {
-            index.remove(key);
-        }
+fn update_set<V: Ord + Copy>(set: &mut ChunkSet<V>, value: V, (was_in, is_in): (bool, bool)) {
+    match (was_in, is_in) {
+        (false, true) => set.insert(value),
+        (true, false) => set.remove(&value),
+        _ => {}
     }
 }

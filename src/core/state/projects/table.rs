@@ -28,7 +28,7 @@ pub type Memberships = OrdMap<ProjectName, Role>;
 /// All projects.
 #[derive(Debug, Clone, Default)]
 pub struct ProjectTable {
-    all: OrdMap<ProjectName, Arc<Project>>,
+    pub(crate) all: OrdMap<ProjectName, Arc<Project>>,
     /// The number of users that were given to isolated projects.
     pub(crate) users: u32,
     // Indexes, derived from the above, from nodes and from allocations.
@@ -36,7 +36,7 @@ pub struct ProjectTable {
     guaranteed: Resources,
     exclusive: OrdSet<ProjectName>,
     /// The projects to which each node is dedicated.
-    owners: OrdMap<NodeName, OrdSet<ProjectName>>,
+    pub(crate) owners: OrdMap<NodeName, OrdSet<ProjectName>>,
     members: OrdMap<TokenName, Memberships>,
 }
 

@@ -433,7 +433,7 @@ impl State {
     ) -> impl Iterator<Item = &'s Allocation> + use<'s> {
         let id = id.clone();
         let number = copy.number;
-        let allocs = self.allocs_on_node.get(&copy.node).into_iter().flatten();
+        let allocs = self.alloc_ids_on(&copy.node).into_iter().flatten();
         allocs.filter_map(|alloc| self.allocs.get(alloc)).map(|alloc| &**alloc).filter(
             move |alloc| {
                 !alloc.ended() && alloc.grant_of(&id).is_some_and(|grant| grant.number == number)

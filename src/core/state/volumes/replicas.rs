@@ -77,7 +77,7 @@ impl ApplyContext<'_> {
     /// Counts the work of finding and changing the copies of a replica on a node.
     pub(crate) fn count_volumes(&self, spec: &JobSpec, node: &NodeName) {
         for mount in self.state.volume_uses(spec) {
-            let on_node = self.state.allocs_on_node.get(node).map_or(0, |ids| ids.len());
+            let on_node = self.state.alloc_ids_on(node).map_or(0, |ids| ids.len());
             let rows = self.state.volumes.get(&mount.id).map_or(0, |volume| {
                 volume.copies.len()
                     + volume.users.values().map(|user| 1 + user.replicas.len()).sum::<usize>()

@@ -219,12 +219,15 @@ pub(super) fn project_block(state: &State, id: &JobId, job: &Job) -> Option<Plac
     let JobKind::Service { .. } = job.spec().kind else { return None };
     let held = state.projects().held(&id.project);
     let block = state.placement_block(&id.project, held, job.spec().reserved())?;
-    (state.live_of(id).count() < job.replicas() as usize).then_some(block)
+    (state.live_count(id) < job.replicas() as usize).then_some(block)
 }
+
+/// Jobs are planned in groups with about so many missing replicas, each of which takes 400 bytes.
+const PLANNED_REPLICAS: usize = 20_000;
 
 pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
-    let mut scope = PlanScope::default();
+    let (mut scopes, mut missing) = (BTreeMap::<usize, PlanScope>::new(), 0);
     for (id, job) in state.jobs().filter(|(_, job)| job.active()) {
         // Batch work normally waits for the capacity that its own tasks use.
         let is_idle = || state.live_of(id).next().is_none();
@@ -238,18 +241,20 @@ pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
             JobKind::Framework => false,
         };
         if may_wait && input.is_watched(id, job) && waits_for(state, job).is_none() {
-            scope.jobs.insert(id.clone());
+            scopes.entry(missing / PLANNED_REPLICAS).or_default().jobs.insert(id.clone());
+            missing += (job.replicas() as usize).saturating_sub(state.live_count(id));
         }
     }
-    if scope.jobs.is_empty() {
-        return Vec::new();
+    let mut waiting = BTreeMap::new();
+    for scope in scopes.values() {
+        let planned = plan(state, &PlanInputs { now: input.now, ..PlanInputs::default() }, scope);
+        if planned.only_nodes {
+            return input.firing.clone();
+        }
+        waiting.extend(planned.unplaced.into_iter().filter(|(id, _)| scope.jobs.contains(id)));
     }
-    let planned = plan(state, &PlanInputs { now: input.now, ..PlanInputs::default() }, &scope);
-    if planned.only_nodes {
-        return input.firing.clone();
-    }
-    let waiting = planned.unplaced.iter().filter(|(id, _)| scope.jobs.contains(*id));
     waiting
+        .iter()
         .map(|(id, unplaced)| {
             let why = unplaced.refusals.most_frequent().map(|why| format!(": {why}"));
             shortage(input, id).describe(
