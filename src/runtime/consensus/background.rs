@@ -27,6 +27,9 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_BYTES: u64 = 1 << 20;
 /// ... during this number of ticks.
 const IDLE_TICKS: u32 = 25;
+/// After a leader change, all agents connect again. The log does not count as idle for this time
+/// for each allocation.
+const RECONNECT_TIME: Duration = Duration::from_micros(20);
 /// An idle log gets a snapshot at this fraction of the usual size.
 const IDLE_SHARE: u64 = 4;
 /// If the log grows by more than this number of bytes per tick, the disk is busy, and a snapshot
@@ -182,6 +185,7 @@ pub(super) async fn compact(core: Arc<Core>) {
     let mut retry = SnapshotBackoff::new();
     let mut calm = IdleDetector::default();
     let mut before = 0;
+    let (mut term, mut busy_until) = (0, Instant::now());
     let mut ticks = Ticker::every(COMPACTION_INTERVAL);
     while ticks.tick(&core).await {
         core.log.write_committed_hint();
@@ -224,10 +228,16 @@ pub(super) async fn compact(core: Arc<Core>) {
         let enough = enough.max(tuning.snapshot_bytes);
         let is_burst = since.saturating_sub(before) > BURST_BYTES;
         before = since;
+        let current = core.leadership.borrow().term;
+        if std::mem::replace(&mut term, current) != current {
+            busy_until = Instant::now() + RECONNECT_TIME * core.view().state.alloc_count() as u32;
+        }
         let due = applied.saturating_sub(base) >= tuning.snapshot_entries
             || since >= enough.max(tuning.snapshot_bytes.saturating_mul(BURST_SHARES))
             || (since >= enough && !is_burst)
-            || (calm.is_idle(since) && since >= tuning.snapshot_bytes / IDLE_SHARE);
+            || (calm.is_idle(since)
+                && since >= tuning.snapshot_bytes / IDLE_SHARE
+                && Instant::now() >= busy_until);
         if retry.has_failed(core.snapshots.failures()) {
             asked = None;
         }

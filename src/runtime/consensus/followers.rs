@@ -3,8 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::model::server::Server;
+
+/// For how long after a forwarded request its caller is taken to wait.
+const CALLER_WINDOW: Duration = Duration::from_millis(100);
 
 /// The addresses and progress of followers.
 #[derive(Debug, Default)]
@@ -16,6 +22,8 @@ pub(super) struct FollowerTracker {
     /// For each member, a term in which this server was the leader, and the last entry that the
     /// member acknowledged in it.
     acknowledged: Mutex<BTreeMap<u64, (u64, u64)>>,
+    /// When each follower last forwarded a write or a read; 0: one that did not give its ID.
+    callers: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl FollowerTracker {
@@ -60,6 +68,17 @@ impl FollowerTracker {
     pub(super) fn acknowledged(&self, id: u64, term: u64) -> u64 {
         let known = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
         known.get(&id).filter(|(in_term, _)| *in_term == term).map_or(0, |(_, index)| *index)
+    }
+
+    /// Records that a follower has forwarded a write or a read.
+    pub(super) fn record_caller(&self, id: u64) {
+        self.callers.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Instant::now());
+    }
+
+    /// Whether a caller on a follower may wait for the commit index.
+    pub(super) fn has_callers(&self, id: u64) -> bool {
+        let callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        [id, 0].iter().filter_map(|id| callers.get(id)).any(|at| at.elapsed() < CALLER_WINDOW)
     }
 
     /// The log is too long: followers without this entry are no longer waited for, and get a

@@ -19,8 +19,8 @@ use crate::rpc::v1::answer::To;
 use crate::rpc::v1::cluster_client::ClusterClient;
 use crate::rpc::v1::question::Of;
 use crate::rpc::v1::{
-    JoinRequest, ProposeRequest, ReadIndexRequest, RemoveServerRequest, StatusReply, StatusRequest,
-    TransferLeadershipRequest,
+    JoinRequest, ProposeRequest, Question, ReadIndexRequest, RemoveServerRequest, StatusReply,
+    StatusRequest, TransferLeadershipRequest,
 };
 use crate::state::codec;
 
@@ -30,6 +30,8 @@ pub(super) struct GrpcPeers {
     channels: Channels,
     cluster_id: Arc<AtomicU64>,
     streams: StreamPool,
+    /// The ID of this server.
+    me: u64,
 }
 
 impl Peers for GrpcPeers {
@@ -60,8 +62,8 @@ struct CallOptions {
 }
 
 impl GrpcPeers {
-    pub(super) fn new(channels: Channels, cluster_id: Arc<AtomicU64>) -> Self {
-        Self { channels, cluster_id, streams: StreamPool::default() }
+    pub(super) fn new(channels: Channels, cluster_id: Arc<AtomicU64>, me: u64) -> Self {
+        Self { channels, cluster_id, me, streams: StreamPool::default() }
     }
 
     fn cluster(&self) -> u64 {
@@ -77,7 +79,8 @@ impl GrpcPeers {
         of: Of,
     ) -> Result<To, CallError> {
         let place = (addr, options.id, self.cluster());
-        let answer = match self.streams.call(client.clone(), place, of.clone()).await {
+        let question = Question { of: Some(of.clone()), from: self.me };
+        let answer = match self.streams.call(client.clone(), place, question).await {
             // An older server, which needs separate calls.
             Err(status) if status.code() == Code::Unimplemented => match of {
                 Of::Propose(message) => {

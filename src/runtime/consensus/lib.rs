@@ -14,6 +14,7 @@ mod backlog;
 mod channels;
 mod clock_watch;
 mod cluster;
+mod commit_notices;
 pub mod config;
 pub mod controller;
 mod core;

@@ -250,6 +250,7 @@ impl RaftService {
     }
 
     async fn handle_question(&self, question: rpc::Question) -> Result<rpc::Answer, Status> {
+        self.0.followers.record_caller(question.from);
         let to = match question.of {
             Some(Of::Propose(message)) => To::Propose(self.propose_for(message).await?),
             Some(Of::ReadIndex(_)) => To::ReadIndex(self.read_index_reply().await?),

@@ -119,7 +119,8 @@ impl Consensus {
         Box::pin(async move {
             let cluster_id = Arc::new(AtomicU64::new(storage.identity.cluster_id));
             let channels = Channels::new(env.members.clone());
-            let peers = GrpcPeers::new(channels.clone(), cluster_id.clone());
+            let peers =
+                GrpcPeers::new(channels.clone(), cluster_id.clone(), storage.identity.server_id);
             let offload = env.offload;
             let time = Arc::new(StateTime::new(env.clock.clone()));
             let followers = Arc::new(FollowerTracker::default());

@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 
 use super::channels::addressed;
 use crate::rpc::v1::cluster_client::ClusterClient;
-use crate::rpc::v1::{Answer, Question, answer, question};
+use crate::rpc::v1::{Answer, Question, answer};
 
 /// Maximum number of idle streams to one server. Internal.
 const IDLE_MAX: usize = 16;
@@ -40,9 +40,8 @@ impl StreamPool {
         &self,
         mut client: ClusterClient<Channel>,
         (addr, id, cluster): (&str, u64, u64),
-        of: question::Of,
+        question: Question,
     ) -> Result<answer::To, Status> {
-        let question = Question { of: Some(of) };
         // Removed from the idle streams meanwhile: if the caller gives up, this answer must not
         // reach the next request.
         let mut pooled = match self.take(addr, id, &question) {
@@ -104,7 +103,7 @@ mod tests {
     use crate::rpc::v1::{
         JoinReply, JoinRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest,
         RemoveServerReply, RemoveServerRequest, StatusReply, StatusRequest,
-        TransferLeadershipReply, TransferLeadershipRequest,
+        TransferLeadershipReply, TransferLeadershipRequest, question,
     };
 
     /// Answers with the number of the stream, and ends each after two answers.
@@ -169,8 +168,13 @@ mod tests {
         let server = tokio::spawn(server);
         let (lines, channels) = (StreamPool::default(), Channels::new(OsNet::shared()));
         let ask = || async {
-            let of = question::Of::ReadIndex(ReadIndexRequest {});
-            match lines.call(channels.cluster(&addr).unwrap(), (&addr, 1, 1), of).await.unwrap() {
+            let of = Some(question::Of::ReadIndex(ReadIndexRequest {}));
+            let question = Question { of, from: 2 };
+            match lines
+                .call(channels.cluster(&addr).unwrap(), (&addr, 1, 1), question)
+                .await
+                .unwrap()
+            {
                 answer::To::ReadIndex(reply) => reply.index,
                 answer::To::Propose(_) => panic!("the answer to another question"),
             }

@@ -290,14 +290,11 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
             let matched = first.prev_log_id.map_or(0, |id| id.index);
             let first_term = first.vote.leader_id.term;
             let input = futures::stream::iter([first]).chain(input);
-            // A message without entries only updates the commit index, and callers on this server
-            // have the answer first.
-            let input = input.then(|rpc| async {
-                if rpc.entries.is_empty() {
-                    tokio::task::yield_now().await;
-                }
-                rpc
-            });
+            let input = super::commit_notices::coalesce(
+                input,
+                self.transport.followers.clone(),
+                self.target,
+            );
             let (transport, target) = (self.transport.clone(), self.target);
             let (followers, term) = (transport.followers.clone(), first_term);
             // A message that can't be encoded ends the stream, which counts as no progress.

@@ -8,6 +8,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use super::changes::Changes;
 use super::open::check_blobs;
@@ -15,6 +16,9 @@ use super::writer::{panicked, to_io};
 use super::{SYNCED, SyncHandle, encode_meta, large};
 use crate::fault::{self, Point};
 use crate::limits::LOG_UNSYNCED_BYTES;
+
+/// How long jobs collect once the queue is empty, so that not each write has to wake this thread.
+const COLLECT_DELAY: Duration = Duration::from_millis(5);
 
 /// The databases that the thread writes to.
 pub(super) struct Sled {
@@ -174,7 +178,11 @@ impl Sled {
     }
 
     fn serve(mut self, queue: &mpsc::Receiver<CheckpointerJob>) -> io::Result<()> {
-        while let Ok(job) = queue.recv() {
+        let wait = |_| {
+            std::thread::sleep(COLLECT_DELAY);
+            queue.recv()
+        };
+        while let Ok(job) = queue.try_recv().or_else(wait) {
             match job {
                 CheckpointerJob::Change(changes) => self.apply(changes)?,
                 CheckpointerJob::Hint(hint, (before, behind)) => {
