@@ -409,6 +409,7 @@ impl LeaderLink {
             to_leader,
             heartbeat,
             sequence: 0,
+            compares_digests: first.compares_digests,
             received_at: Instant::now(),
             sent_at: Instant::now(),
             incoming: VecDeque::from([Event::Welcome(owner)]),
@@ -501,6 +502,7 @@ struct LeaderStream {
     to_leader: mpsc::Sender<FromAgent>,
     heartbeat: Duration,
     sequence: u64,
+    compares_digests: bool,
     /// When the last message from the leader arrived.
     received_at: Instant,
     /// When reports were last sent.
@@ -608,7 +610,12 @@ impl LeaderStream {
             }
         };
         let now = Millis(u64::try_from(link.created_at.elapsed().as_millis()).unwrap_or(u64::MAX));
-        if let Some((sequence, reports)) = link.outbox.next(now, link.goodbye) {
+        if self.compares_digests
+            && let Some(digests) = link.outbox.next_digests()
+        {
+            permit.send(FromAgent { message: Some(from_agent::Message::ReportDigests(digests)) });
+            self.sent_at = Instant::now();
+        } else if let Some((sequence, reports)) = link.outbox.next(now, link.goodbye) {
             let packed = reports.into_iter().filter_map(|report| rpc::pack(report).ok());
             let reports = packed.map(Into::into).collect();
             let message = from_agent::Message::Reports(Reports { sequence, reports });
@@ -624,7 +631,9 @@ impl LeaderStream {
                 return Err("unexpected second welcome from the server".to_owned());
             }
             Some(to_agent::Message::Heartbeat(_)) | None => {}
-            Some(to_agent::Message::ReportsAck(ack)) => link.outbox.acknowledged(ack.sequence),
+            Some(to_agent::Message::ReportsAck(ack)) => {
+                link.outbox.acknowledged(ack.sequence, &ack.differing)
+            }
             Some(to_agent::Message::Sync(Sync { mut run, stop, ended, more, kept })) => {
                 let kept = link.assignments.resolve(&kept);
                 run.extend(kept.ok_or("the server named an unknown assignment")?);
@@ -634,9 +643,11 @@ impl LeaderStream {
                 if !more {
                     let mut everything = std::mem::take(&mut self.snapshot);
                     everything.run.sort_by_key(|order| order.id);
-                    link.assignments.finish_sync(|id| {
+                    let is_listed = |id: &AllocId| {
                         everything.run.binary_search_by_key(id, |order| order.id).is_ok()
-                    });
+                    };
+                    link.assignments.finish_sync(is_listed);
+                    link.outbox.finish_sync(is_listed);
                     let event = converge::Event::Sync(everything);
                     self.incoming.push_back(Event::Reconcile(event));
                 }

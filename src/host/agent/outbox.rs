@@ -14,6 +14,7 @@ use crate::limits::{REPORT_BURST, REPORT_INTERVAL_MS, REPORTS_BYTES, REPORTS_PER
 use crate::model::allocation::{AllocReport, TaskState};
 use crate::model::name::AllocId;
 use crate::model::time::Millis;
+use crate::rpc::{digest, v1};
 
 /// Maximum credit for a burst of reports, in milliseconds. Internal.
 const CREDIT_CAP: i64 = REPORT_BURST as i64 * REPORT_INTERVAL_MS as i64;
@@ -27,6 +28,8 @@ pub(super) struct Outbox {
     rate_limits: BTreeMap<AllocId, TokenBucket>,
     /// Allocations whose last report said that they are ready.
     ready: BTreeSet<AllocId>,
+    /// The digests of acknowledged reports, until an allocation has another one.
+    recorded: BTreeMap<AllocId, u64>,
     sequence: u64,
 }
 
@@ -48,7 +51,30 @@ impl TokenBucket {
 impl Outbox {
     /// Queues a report, and drops an older one of the same allocation.
     pub(super) fn put(&mut self, report: AllocReport) {
+        if self
+            .recorded
+            .get(&report.id)
+            .is_some_and(|known| Some(*known) != digest::of_report(&report))
+        {
+            self.recorded.remove(&report.id);
+        }
         self.waiting.insert(report.id, report);
+    }
+
+    /// Like [`Self::next`], for the reports that repeat an acknowledged one.
+    pub(super) fn next_digests(&mut self) -> Option<v1::ReportDigests> {
+        if !self.sent.is_empty() {
+            return None;
+        }
+        let repeated = self.waiting.extract_if(.., |id, _| self.recorded.contains_key(id));
+        self.sent = repeated.take(REPORTS_PER_MESSAGE_MAX).collect();
+        if self.sent.is_empty() {
+            return None;
+        }
+        self.sequence += 1;
+        let digests =
+            self.sent.keys().map(|id| v1::ReportDigest { alloc: id.0, digest: self.recorded[id] });
+        Some(v1::ReportDigests { sequence: self.sequence, digests: digests.collect() })
     }
 
     /// The next message with its number, if none is in flight. `now` is from a monotonic clock;
@@ -116,10 +142,18 @@ impl Outbox {
         }
     }
 
-    /// The leader has acknowledged everything up to this message.
-    pub(super) fn acknowledged(&mut self, sequence: u64) {
-        if sequence == self.sequence {
-            self.sent.clear();
+    /// The leader has acknowledged everything up to this message, except for `differing` digests.
+    pub(super) fn acknowledged(&mut self, sequence: u64, differing: &[u64]) {
+        if sequence != self.sequence {
+            return;
+        }
+        for (id, report) in std::mem::take(&mut self.sent) {
+            if differing.contains(&id.0) {
+                self.recorded.remove(&id);
+                self.waiting.entry(id).or_insert(report);
+            } else if !self.waiting.contains_key(&id) {
+                self.recorded.extend(digest::of_report(&report).map(|digest| (id, digest)));
+            }
         }
     }
 
@@ -131,6 +165,11 @@ impl Outbox {
             }
             self.waiting.entry(id).or_insert(report);
         }
+    }
+
+    /// Forgets the earlier reports of allocations that are no longer assigned.
+    pub(super) fn finish_sync(&mut self, is_listed: impl Fn(&AllocId) -> bool) {
+        self.recorded.retain(|id, _| is_listed(id));
     }
 
     /// Whether a message is in flight.
@@ -186,9 +225,30 @@ mod tests {
         /// What goes out at that time; the leader has it at once.
         fn sent_at(&mut self, now: u64) -> Vec<String> {
             let sent = texts(self.next(Millis(now), false));
-            self.acknowledged(self.sequence);
+            self.acknowledged(self.sequence, &[]);
             sent
         }
+    }
+
+    #[test]
+    fn only_an_acknowledged_report_is_repeated_as_a_digest() {
+        let mut outbox = Outbox::default();
+        let repeat = |outbox: &mut Outbox| {
+            (1..=3).for_each(|id| outbox.put(report(id, "")));
+            let digests = outbox.next_digests().unwrap_or_default().digests;
+            Vec::from_iter(digests.iter().map(|one| one.alloc))
+        };
+        assert!(repeat(&mut outbox).is_empty());
+        assert_eq!(outbox.sent_at(0).len(), 3);
+        // This one may still be applied after its stream has ended.
+        outbox.put(AllocReport { ready: false, ..report(1, "") });
+        assert!(outbox.next_digests().is_none() && outbox.next(Millis(0), false).is_some());
+        outbox.requeue();
+        assert_eq!(repeat(&mut outbox), [2, 3]);
+        outbox.acknowledged(outbox.sequence, &[3]);
+        assert!(outbox.next_digests().is_none());
+        let (_, reports) = outbox.next(Millis(0), true).unwrap();
+        assert_eq!(reports, [&report(1, ""), &report(3, "")]);
     }
 
     #[test]
@@ -203,9 +263,9 @@ mod tests {
         outbox.requeue();
         // The newer one about the same allocation counts.
         assert_eq!(texts(outbox.next(now, false)), ["c", "b"]);
-        outbox.acknowledged(1);
+        outbox.acknowledged(1, &[]);
         assert!(!outbox.is_empty(), "an old acknowledgement is about another message");
-        outbox.acknowledged(2);
+        outbox.acknowledged(2, &[]);
         assert!(outbox.is_empty());
     }
 

@@ -13,6 +13,7 @@ pub mod v1 {
 }
 
 pub mod backup;
+pub mod digest;
 pub mod limits;
 mod logs;
 

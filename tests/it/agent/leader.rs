@@ -314,8 +314,12 @@ impl Agents for Service {
                                 *inner.said.entry(report.id.0).or_default() += 1;
                                 inner.reports.insert(report.id.0, report);
                             }
-                            let ack = ReportsAck { sequence: reports.sequence };
+                            let ack =
+                                ReportsAck { sequence: reports.sequence, differing: Vec::new() };
                             inner.acknowledges.then_some(to_agent::Message::ReportsAck(ack))
+                        }
+                        from_agent::Message::ReportDigests(_) => {
+                            panic!("this leader knows no digests")
                         }
                         from_agent::Message::Goodbye(_) => {
                             inner.goodbyes += 1;

@@ -59,6 +59,33 @@ async fn a_job_is_ordered_reported_and_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_leader_asks_for_the_reports_whose_digests_differ() {
+    let server = one(config()).await;
+    let mut agent = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+    assert!(agent.welcome.compares_digests);
+    agent.sync().await;
+    server.run(1).await;
+    let known = running(&agent.order_to_run().await);
+    let sequence = agent.report(std::slice::from_ref(&known)).await;
+    agent.acknowledged(sequence).await;
+    let [mut unready, mut other_task, mut unknown] = [(); 3].map(|()| known.clone());
+    unready.ready = false;
+    other_task.tasks.entry("web".parse().unwrap()).or_default().restarts = 1;
+    unknown.id.0 += 1;
+    for (report, differs) in [(known, false), (unready, true), (other_task, true), (unknown, true)]
+    {
+        let (alloc, digest) = (report.id.0, orch::rpc::digest::of_report(&report).unwrap());
+        let digests = vec![v1::ReportDigest { alloc, digest }];
+        agent
+            .say(from_agent::Message::ReportDigests(v1::ReportDigests { sequence, digests }))
+            .await;
+        let ack =
+            v1::ReportsAck { sequence, differing: differs.then_some(alloc).into_iter().collect() };
+        assert_eq!(agent.next().await.unwrap(), Some(to_agent::Message::ReportsAck(ack)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledged_report_is_in_the_state() {
     let server = one(config()).await;
     let mut agent = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();

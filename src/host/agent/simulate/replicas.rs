@@ -13,7 +13,7 @@ use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskPhase, Task
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, TaskName};
 use crate::model::time::Timestamp;
-use crate::rpc::v1;
+use crate::rpc::{digest, v1};
 
 /// How long a batch run or a step takes.
 const RUN_DURATION: Duration = Duration::from_secs(1);
@@ -23,6 +23,8 @@ struct SimulatedReplica {
     generation: u64,
     /// Of its encoded assignment.
     hash: u64,
+    /// Of its last report.
+    digest: Option<u64>,
     tasks: Box<[TaskName]>,
     started_at: Timestamp,
     end: Option<(AllocStatus, Timestamp)>,
@@ -132,7 +134,35 @@ impl SimulatedReplicas {
     /// The reports for one message. If it is lost, the next stream begins with a complete list.
     pub(super) fn take_reports(&mut self) -> Vec<AllocReport> {
         let ids = std::iter::from_fn(|| self.unreported.pop_first()).take(REPORTS_PER_MESSAGE_MAX);
-        ids.filter_map(|id| Some(self.all.get(&id)?.report(id))).collect()
+        let reports = ids.filter_map(|id| {
+            let replica = self.all.get_mut(&id)?;
+            let report = replica.report(id);
+            replica.digest = digest::of_report(&report);
+            Some(report)
+        });
+        reports.collect()
+    }
+
+    /// The same for those that were reported, and still run.
+    pub(super) fn take_digests(&mut self) -> Vec<v1::ReportDigest> {
+        let mut digests = Vec::new();
+        self.unreported.retain(|&alloc| {
+            let running = self.all.get(&alloc).filter(|replica| replica.end.is_none());
+            let digest = running
+                .and_then(|replica| replica.digest)
+                .filter(|_| digests.len() < REPORTS_PER_MESSAGE_MAX);
+            digests.extend(digest.map(|digest| v1::ReportDigest { alloc, digest }));
+            digest.is_none()
+        });
+        digests
+    }
+
+    /// Queues the reports whose digests the leader does not know.
+    pub(super) fn report_again(&mut self, ids: Vec<u64>) {
+        for id in ids {
+            self.all.entry(id).and_modify(|replica| replica.digest = None);
+            self.unreported.insert(id);
+        }
     }
 
     /// Usage that varies with the heartbeat's number.

@@ -58,6 +58,7 @@ struct SimulatedStream {
     outbound: mpsc::Sender<v1::FromAgent>,
     inbound: Streaming<v1::ToAgent>,
     heartbeat: Duration,
+    compares_digests: bool,
 }
 
 fn broken(why: impl ToString) -> StreamEnd {
@@ -149,7 +150,13 @@ impl SimulatedAgent {
             }
         }
         let heartbeat = Duration::from_millis(u64::from(welcome.heartbeat_millis.max(100)));
-        Ok(SimulatedStream { client, outbound, inbound, heartbeat })
+        Ok(SimulatedStream {
+            client,
+            outbound,
+            inbound,
+            heartbeat,
+            compares_digests: welcome.compares_digests,
+        })
     }
 
     async fn serve(&mut self, stream: &mut SimulatedStream) -> Result<Infallible, StreamEnd> {
@@ -174,7 +181,10 @@ impl SimulatedAgent {
                         Some(to_agent::Message::Orders(orders)) => {
                             self.replicas.apply(orders, now).map_err(broken)?;
                         }
-                        Some(to_agent::Message::ReportsAck(ack)) => acknowledged = ack.sequence,
+                        Some(to_agent::Message::ReportsAck(ack)) => {
+                            acknowledged = ack.sequence;
+                            self.replicas.report_again(ack.differing);
+                        }
                         Some(to_agent::Message::OpenSession(open)) => {
                             let refusal = refuse_session(stream.client.clone(), open.session);
                             tokio::spawn(timeout(CLOSE_TIMEOUT, refusal));
@@ -194,6 +204,14 @@ impl SimulatedAgent {
                 () = sleep_until(next_end.unwrap_or(received_at)), if next_end.is_some() => {
                     let now = self.now();
                     self.replicas.complete(now);
+                }
+            }
+            if acknowledged == sent && stream.compares_digests {
+                let digests = self.replicas.take_digests();
+                if !digests.is_empty() {
+                    sent += 1;
+                    let digests = v1::ReportDigests { sequence: sent, digests };
+                    self.send(&stream.outbound, from_agent::Message::ReportDigests(digests))?;
                 }
             }
             if acknowledged == sent {

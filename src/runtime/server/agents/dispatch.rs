@@ -13,6 +13,7 @@ use crate::model::name::{AllocId, JobId, NodeName};
 use crate::rpc::v1;
 use crate::state::State;
 use crate::state::codec::{self, CodecError};
+use crate::state::query::prefetch;
 
 /// The last order that an agent received for an allocation, with its generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +63,7 @@ impl SentAssignments {
     ) -> Result<Vec<v1::Sync>, CodecError> {
         self.last_sent.clear();
         let mut pieces = OrderChunks { known, ..OrderChunks::default() };
-        for alloc in state.allocs_on(node) {
+        for alloc in prefetch(state.allocs_on(node)) {
             self.update(state, alloc, encoder, &mut pieces)?;
             // Adopted containers may run without labels of orch.
             if alloc.status == AllocStatus::Lost
@@ -120,7 +121,7 @@ impl SentAssignments {
     /// gone: a restore may be the cause, and then only a sync makes the agent stop it.
     pub(crate) fn find_changed(&self, state: &State, node: &NodeName) -> Option<Vec<AllocId>> {
         let (mut changed, mut found) = (Vec::new(), 0);
-        for alloc in state.allocs_on(node) {
+        for alloc in prefetch(state.allocs_on(node)) {
             let sent = self.last_sent.get(&alloc.id);
             found += usize::from(sent.is_some());
             if sent != Some(&LastSentOrder::of(state, alloc)) {

@@ -63,7 +63,8 @@ pub(crate) struct RegisteredAgent {
     pub(crate) node: NodeName,
     pub(crate) agent_id: u64,
     pub(crate) last_heartbeat: watch::Receiver<LastHeartbeat>,
-    pub(crate) out: mpsc::Sender<v1::ToAgent>,
+    /// Boxed, since a channel allocates 32 messages at a time.
+    pub(crate) out: mpsc::Sender<Box<Message>>,
     /// Ends the agent stream with this status.
     pub(crate) end: oneshot::Sender<Status>,
     /// Cancelled when this server ends the stream.
@@ -141,7 +142,7 @@ impl AgentStream {
 
     /// Queues a message for the agent. False if the queue is full, because the agent is too slow.
     fn send(&self, message: Message) -> bool {
-        self.agent.out.try_send(v1::ToAgent { message: Some(message) }).is_ok()
+        self.agent.out.try_send(message.into()).is_ok()
     }
 }
 
@@ -495,6 +496,7 @@ impl AgentHub {
             term,
             heartbeat_millis: u32::try_from(self.config.heartbeat.0).unwrap_or(u32::MAX),
             servers: self.consensus.server_addrs(),
+            compares_digests: true,
             network_range: if is_in_effect { range.to_string() } else { String::new() },
         };
         let peer = AgentPeer { last_heartbeat: attach.last_heartbeat.clone(), connected: true };

@@ -17,22 +17,23 @@ use super::validate;
 use crate::consensus::ProposeError;
 use crate::handle::Inner;
 use crate::limits::{
-    HEARTBEAT_ALLOCS_MAX, HEARTBEAT_STARTS_MAX, MESSAGE_BYTES_MAX, REPORTS_PER_PROPOSAL_BYTES,
-    REPORTS_PER_PROPOSAL_MAX, REPORTS_WAITING_BYTES_MAX,
+    HEARTBEAT_ALLOCS_MAX, HEARTBEAT_STARTS_MAX, MESSAGE_BYTES_MAX, REPORTS_PER_MESSAGE_MAX,
+    REPORTS_PER_PROPOSAL_BYTES, REPORTS_PER_PROPOSAL_MAX, REPORTS_WAITING_BYTES_MAX,
 };
 use crate::model::allocation::AllocReport;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::reason::Reason;
 use crate::planner::NodeImages;
-use crate::rpc::v1;
 use crate::rpc::v1::from_agent;
 use crate::rpc::v1::to_agent::Message;
+use crate::rpc::{digest, v1};
 use crate::state::Command;
+use crate::state::query::prefetch;
 
 /// The messages for the agent, until the stream is ended with a status.
 pub(crate) fn outbound_stream(
-    queue: mpsc::Receiver<v1::ToAgent>,
+    queue: mpsc::Receiver<Box<Message>>,
     ended: oneshot::Receiver<Status>,
 ) -> impl Stream<Item = Result<v1::ToAgent, Status>> + Send {
     futures::stream::unfold(Some((queue, ended)), |open| async {
@@ -43,7 +44,9 @@ pub(crate) fn outbound_stream(
                 let status = status.unwrap_or_else(|_| Status::unavailable("stream closed"));
                 Some((Err(status), None))
             }
-            message = queue.recv() => message.map(|message| (Ok(message), Some((queue, ended)))),
+            message = queue.recv() => {
+                Some((Ok(v1::ToAgent { message: Some(*message?) }), Some((queue, ended))))
+            }
         }
     })
 }
@@ -153,7 +156,7 @@ pub(crate) struct AgentReader {
     /// agent sends to a later leader, since it would override them.
     term: u64,
     last_heartbeat: watch::Sender<LastHeartbeat>,
-    out: mpsc::Sender<v1::ToAgent>,
+    out: mpsc::Sender<Box<Message>>,
     closed: CancellationToken,
     backlog: ReportQueue,
     leaving: bool,
@@ -166,7 +169,7 @@ impl AgentReader {
         agent_id: u64,
         term: u64,
         last_heartbeat: watch::Sender<LastHeartbeat>,
-        out: mpsc::Sender<v1::ToAgent>,
+        out: mpsc::Sender<Box<Message>>,
         over: CancellationToken,
     ) -> Self {
         let backlog = ReportQueue::default();
@@ -245,8 +248,8 @@ impl AgentReader {
                         return from_propose(error);
                     }
                     if let Some(sequence) = ack {
-                        let ack = Message::ReportsAck(v1::ReportsAck { sequence });
-                        if let Err(status) = self.send(ack) {
+                        let ack = v1::ReportsAck { sequence, differing: Vec::new() };
+                        if let Err(status) = self.send(Message::ReportsAck(ack)) {
                             return status;
                         }
                     }
@@ -317,6 +320,22 @@ impl AgentReader {
                 }
                 self.backlog.push_encoded(message);
                 Ok(())
+            }
+            // Needs no place in the queue: the agent's last reports on these were acknowledged.
+            from_agent::Message::ReportDigests(v1::ReportDigests { sequence, digests }) => {
+                if digests.len() > REPORTS_PER_MESSAGE_MAX {
+                    return Err(Status::invalid_argument(format!(
+                        "a message can have at most {REPORTS_PER_MESSAGE_MAX} digests"
+                    )));
+                }
+                let state = self.inner.consensus.views().borrow().state.clone();
+                prefetch(digests.iter().filter_map(|one| state.alloc(AllocId(one.alloc))));
+                let differing = digests.iter().filter(|one| {
+                    let own = state.alloc(AllocId(one.alloc)).filter(|own| own.node == self.node);
+                    own.and_then(|own| digest::of_alloc(own)) != Some(one.digest)
+                });
+                let differing = differing.map(|one| one.alloc).collect();
+                self.send(Message::ReportsAck(v1::ReportsAck { sequence, differing }))
             }
             from_agent::Message::ImagesFetched(answer) => {
                 let invalid = |error| Status::invalid_argument(format!("job: {error}"));
@@ -392,7 +411,7 @@ impl AgentReader {
     }
 
     fn send(&self, message: Message) -> Result<(), Status> {
-        self.out.try_send(v1::ToAgent { message: Some(message) }).map_err(|_| {
+        self.out.try_send(message.into()).map_err(|_| {
             Status::resource_exhausted("the agent is not reading its stream; reconnect")
         })
     }
