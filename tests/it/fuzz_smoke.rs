@@ -206,6 +206,11 @@ fn inputs_of_proxies() {
     feed(&inputs.map(Vec::from), readers::proxy::feed);
     let parent = b"00-0123456789abcdef0011223344556677-00000000000000a1-01";
     feed(&[parent.to_vec()], readers::proxy::feed);
+    let responses = [
+        "HTTP/1.1 103 Hints\r\nlink: a\r\n b\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nokx",
+        "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n02;a=b\r\nok\r\n0\r\nt: 1\r\n\r\n",
+    ];
+    feed(&responses.map(Vec::from), readers::replica_response::feed);
 }
 
 #[test]

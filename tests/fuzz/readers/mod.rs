@@ -23,6 +23,7 @@ pub mod netlink;
 pub mod policy;
 pub mod promql;
 pub mod proxy;
+pub mod replica_response;
 pub mod session;
 pub mod snapshot;
 pub mod step_outputs;
@@ -58,6 +59,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("policy", policy::feed),
     ("promql", promql::feed),
     ("proxy", proxy::feed),
+    ("replica_response", replica_response::feed),
     ("session", session::feed),
     ("snapshot", snapshot::feed),
     ("step_outputs", step_outputs::feed),

@@ -17,6 +17,7 @@ use tokio::time::Sleep;
 use super::backend::ReplicaGuard;
 use super::checks::{CountedSuccess, is_grpc_error};
 use super::forward::Forwarding;
+use super::pooled_conn::PooledConn;
 use super::private_conns::PrivateConns;
 use super::replica::Http1Conn;
 use super::timeout_stream::LastRequest;
@@ -24,6 +25,9 @@ use crate::env::root_source;
 
 /// How long a body waits for `100 Continue`, which not every replica sends.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why a response is incomplete.
+pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The body of a request; none if it is empty.
 #[derive(Debug, Default)]
@@ -94,6 +98,8 @@ pub(super) enum RequestBodyError {
     IdleTimeout(Duration),
     #[error("the body exceeds max_body")]
     TooLarge,
+    #[error("the body does not have its announced length")]
+    WrongLength,
 }
 
 impl Body for RequestBody {
@@ -135,11 +141,19 @@ impl Body for RequestBody {
     }
 }
 
-/// The connection from which a response comes.
+/// Where the body of a response comes from.
+#[derive(Debug)]
+pub(super) enum UpstreamBody {
+    /// With the thread that may reuse the connection.
+    Pooled(Box<PooledConn>, Option<usize>),
+    Hyper(Incoming, UpstreamConn),
+}
+
+/// The connection of hyper's client from which a response comes.
 #[derive(Debug)]
 pub(super) enum UpstreamConn {
-    /// HTTP/1.1, with the thread that may reuse it.
-    Http1(Http1Conn, Option<usize>),
+    /// HTTP/1.1, for this request alone.
+    Dedicated { _conn: Http1Conn },
     /// HTTP/1.1, and only this client may reuse it.
     Private(Http1Conn, Arc<PrivateConns>, IpAddr),
     /// HTTP/1.1, and the response ends with the connection.
@@ -169,24 +183,47 @@ impl Drop for StreamGuard {
 #[derive(Debug)]
 pub(super) struct ResponseGuard {
     replica_guard: ReplicaGuard,
-    source: UpstreamConn,
+    source: UpstreamBody,
     /// While a deployment's check runs.
     counted: Option<CountedSuccess>,
 }
 
 impl ResponseGuard {
-    /// Whether an error is the regular end: many servers close TLS without `close_notify`.
-    fn is_ended_by(&self, error: &hyper::Error) -> bool {
-        let kind = root_source(error).downcast_ref().map(std::io::Error::kind);
-        matches!(self.source, UpstreamConn::UntilClose { .. })
-            && kind == Some(std::io::ErrorKind::UnexpectedEof)
+    fn is_complete(&self) -> bool {
+        match &self.source {
+            UpstreamBody::Pooled(conn, _) => conn.decoder.remaining() == Some(0),
+            UpstreamBody::Hyper(body, _) => body.is_end_stream(),
+        }
     }
 
-    fn check(&mut self, frame: &Result<Frame<Bytes>, hyper::Error>) {
+    fn size_hint(&self) -> SizeHint {
+        match &self.source {
+            UpstreamBody::Pooled(conn, _) => {
+                conn.decoder.remaining().map(SizeHint::with_exact).unwrap_or_default()
+            }
+            UpstreamBody::Hyper(body, _) => body.size_hint(),
+        }
+    }
+
+    /// Whether an error is the regular end: many servers close TLS without `close_notify`.
+    fn is_ended_by(&self, error: &BodyError) -> bool {
+        let kind = root_source(&**error).downcast_ref().map(std::io::Error::kind);
+        kind == Some(std::io::ErrorKind::UnexpectedEof)
+            && match &self.source {
+                UpstreamBody::Pooled(conn, _) => conn.decoder.ends_at_close(),
+                UpstreamBody::Hyper(_, conn) => matches!(conn, UpstreamConn::UntilClose { .. }),
+            }
+    }
+
+    fn check(&mut self, frame: &Result<Frame<Bytes>, BodyError>) {
         let has_failed = self.counted.is_some()
             && match frame {
                 Ok(frame) => frame.trailers_ref().is_some_and(is_grpc_error),
-                Err(error) => !self.is_ended_by(error) && !error.is_user(),
+                Err(error) => {
+                    !self.is_ended_by(error)
+                        && !error.is::<RequestBodyError>()
+                        && !error.downcast_ref().is_some_and(hyper::Error::is_user)
+                }
             };
         if let Some(mut counted) = self.counted.take_if(|_| has_failed) {
             counted.is_error = true;
@@ -198,8 +235,14 @@ impl ResponseGuard {
         self.counted.iter_mut().for_each(|counted| counted.is_error = false);
         let replica = &self.replica_guard.replica;
         match self.source {
-            UpstreamConn::Http1(conn, Some(thread)) => replica.release(thread, conn),
-            UpstreamConn::Private(conn, owner, from) => owner.release(from, replica, conn),
+            UpstreamBody::Pooled(conn, thread) => {
+                if let Some((conn, thread)) = conn.finish().zip(thread) {
+                    replica.release(thread, conn);
+                }
+            }
+            UpstreamBody::Hyper(_, UpstreamConn::Private(conn, owner, from)) => {
+                owner.release(from, replica, conn)
+            }
             _ => {}
         }
     }
@@ -209,10 +252,10 @@ impl ResponseGuard {
 pub(super) enum ResponseBody {
     /// Generated by the proxy.
     Text(Option<Bytes>),
-    /// Streamed from a replica.
-    Proxied(Incoming, Option<Box<ResponseGuard>>),
+    /// Streamed from a replica; none after its end.
+    Proxied(Option<Box<ResponseGuard>>),
     /// Passed through a rule.
-    Filtered(Pin<Box<dyn Body<Data = Bytes, Error = hyper::Error> + Send>>),
+    Filtered(Pin<Box<dyn Body<Data = Bytes, Error = BodyError> + Send>>),
 }
 
 impl ResponseBody {
@@ -220,24 +263,20 @@ impl ResponseBody {
         Self::Text(Some(text.into()).filter(|text: &Bytes| !text.is_empty()))
     }
 
-    pub(super) fn proxied(
-        body: Incoming,
-        replica_guard: ReplicaGuard,
-        source: UpstreamConn,
-    ) -> Self {
+    pub(super) fn proxied(replica_guard: ReplicaGuard, source: UpstreamBody) -> Self {
         let held = ResponseGuard { replica_guard, source, counted: None };
-        if body.is_end_stream() {
+        if held.is_complete() {
             held.end();
-            return Self::Proxied(body, None);
+            return Self::Proxied(None);
         }
-        Self::Proxied(body, Some(Box::new(held)))
+        Self::Proxied(Some(Box::new(held)))
     }
 
     /// Makes it an error of a deployment's check if the replica breaks it off, or if it does not
     /// reach its announced length.
     pub(super) fn revoke_on_error(&mut self, mut counted: CountedSuccess) {
-        if let Self::Proxied(body, Some(held)) = self {
-            counted.is_error = body.size_hint().exact().is_some();
+        if let Self::Proxied(Some(held)) = self {
+            counted.is_error = held.size_hint().exact().is_some();
             held.counted = Some(counted);
         }
     }
@@ -245,21 +284,25 @@ impl ResponseBody {
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match &mut *self {
             Self::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Self::Filtered(body) => body.as_mut().poll_frame(cx),
-            Self::Proxied(body, held) => {
-                let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
-                let is_over = frame.is_none() || body.is_end_stream();
-                if let Some((held, frame)) = held.as_mut().zip(frame.as_ref()) {
-                    held.check(frame);
-                }
+            Self::Proxied(held) => {
+                let Some(open) = held else { return Poll::Ready(None) };
+                let frame = match &mut open.source {
+                    UpstreamBody::Pooled(conn, _) => ready!(conn.poll_frame(cx)),
+                    UpstreamBody::Hyper(body, _) => {
+                        ready!(Pin::new(body).poll_frame(cx).map_err(Into::into))
+                    }
+                };
+                let is_over = frame.is_none() || open.is_complete();
+                frame.iter().for_each(|frame| open.check(frame));
                 if let Some(Err(error)) = &frame {
                     // The connection is of no use any more.
                     if held.take().is_some_and(|held| held.is_ended_by(error)) {
@@ -277,7 +320,7 @@ impl Body for ResponseBody {
         match self {
             Self::Text(text) => text.is_none(),
             Self::Filtered(body) => body.is_end_stream(),
-            Self::Proxied(body, _) => body.is_end_stream(),
+            Self::Proxied(held) => held.as_ref().is_none_or(|held| held.is_complete()),
         }
     }
 
@@ -287,7 +330,9 @@ impl Body for ResponseBody {
                 SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64))
             }
             Self::Filtered(body) => body.size_hint(),
-            Self::Proxied(body, _) => body.size_hint(),
+            Self::Proxied(held) => {
+                held.as_ref().map_or(SizeHint::with_exact(0), |held| held.size_hint())
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Forwards a request to a replica of its service, with retries, and returns the response.
 
-use std::error::Error as _;
+use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -15,12 +15,15 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
 
 use super::backend::{Backend, PickContext, ReplicaGuard};
-use super::bodies::{RequestBody, RequestBodyError, ResponseBody, StreamGuard, UpstreamConn};
+use super::bodies::{
+    RequestBody, RequestBodyError, ResponseBody, StreamGuard, UpstreamBody, UpstreamConn,
+};
 use super::connector::Connector;
 use super::error::ForwardError;
 use super::private_conns::authenticates_connection;
 use super::replica::{ConnReuse, Http1Conn, Replica};
 use super::request::ClientConn;
+use super::response_decoder::MalformedResponse;
 use super::{headers, interim, tcp};
 use crate::env::root_source;
 
@@ -46,7 +49,7 @@ enum FailureCause {
     Retired,
 }
 
-fn unprocessed(error: &hyper::Error) -> Option<FailureCause> {
+fn unprocessed(error: &dyn Error) -> Option<FailureCause> {
     let error = error.source()?.downcast_ref::<h2::Error>().filter(|error| error.is_remote())?;
     // Only the streams above the last processed one fail with the GOAWAY itself.
     if error.is_go_away() {
@@ -55,32 +58,45 @@ fn unprocessed(error: &hyper::Error) -> Option<FailureCause> {
     (error.reason() == Some(h2::Reason::REFUSED_STREAM)).then_some(FailureCause::Refused)
 }
 
-/// Why one attempt has failed, with the request if it was not sent.
+/// Why one attempt has failed.
 struct AttemptError {
     why: String,
     fault: FailureCause,
-    unsent: Option<Box<Request<RequestBody>>>,
+    /// Whether the request has lost its body to the attempt.
+    is_sent: bool,
 }
 
 impl AttemptError {
-    fn connect(error: &std::io::Error, request: Box<Request<RequestBody>>) -> Self {
-        Self { why: error.to_string(), fault: FailureCause::Unreachable, unsent: Some(request) }
+    fn connect(error: std::io::Error) -> Self {
+        Self { why: error.to_string(), fault: FailureCause::Unreachable, is_sent: false }
     }
 
-    fn sent(mut error: TrySendError<Request<RequestBody>>) -> Self {
-        let unsent = error.take_message().map(Box::new);
-        let error = error.into_error();
+    fn sent(error: &(dyn Error + 'static)) -> Self {
         // The outer errors only say that a request has failed.
-        let cause = root_source(&error);
+        let cause = root_source(error);
         let io = cause.downcast_ref::<std::io::Error>();
         let fault = match io.map(std::io::Error::kind) {
-            _ if error.source().is_some_and(|source| source.is::<RequestBodyError>()) => {
+            _ if error
+                .source()
+                .into_iter()
+                .chain([error])
+                .any(|one| one.is::<RequestBodyError>()) =>
+            {
                 FailureCause::Client
             }
             Some(std::io::ErrorKind::TimedOut) => FailureCause::Unreachable,
-            _ => unprocessed(&error).unwrap_or(FailureCause::Replica),
+            _ => unprocessed(error).unwrap_or(FailureCause::Replica),
         };
-        Self { why: cause.to_string(), fault, unsent }
+        Self { why: cause.to_string(), fault, is_sent: true }
+    }
+
+    /// Puts the request back if it was not sent.
+    fn of_hyper(
+        mut error: TrySendError<Request<RequestBody>>,
+        request: &mut Request<RequestBody>,
+    ) -> Self {
+        let is_sent = error.take_message().map(|unsent| *request = unsent).is_none();
+        Self { is_sent, ..Self::sent(error.error()) }
     }
 }
 
@@ -146,10 +162,10 @@ impl Forwarding<'_> {
             true => ConnReuse::Any,
             false => ConnReuse::Fresh,
         };
-        let (mut next, mut same_replica) = (Some(request), None);
+        let (mut tries_again, mut same_replica) = (true, None);
         let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
         let mut was_closed = false;
-        while let Some(mut request) = next.take() {
+        while tries_again {
             let began = client.shared.now();
             let context = PickContext {
                 from: self.from,
@@ -161,15 +177,10 @@ impl Forwarding<'_> {
                 break;
             };
             self.replica = Some(replica.index);
-            let has_copy = repeatable || (!has_body && request.version() == Version::HTTP_2);
-            let copy = has_copy.then(|| clone_without_body(&request));
-            if self.version == Version::HTTP_11 {
-                interim::relay(&mut request, client.last_request.clone());
-            }
             let checked = replica.check.begin();
             let replica_guard = ReplicaGuard::new(permit.clone(), replica.clone());
             let mut answer =
-                std::pin::pin!(self.attempt(request, replica_guard, reuse, upgrade.clone()));
+                std::pin::pin!(self.attempt(&mut request, replica_guard, reuse, upgrade.clone()));
             let answer = loop {
                 let before = received();
                 match timeout(limit, &mut answer).await {
@@ -186,7 +197,7 @@ impl Forwarding<'_> {
                 checked.discard();
                 return Err(ForwardError::TooLarge(max));
             }
-            let AttemptError { why, fault, unsent } = match answer {
+            let AttemptError { why, fault, is_sent } = match answer {
                 Ok(mut response) => {
                     if let Some(counted) = checked.finish(&response) {
                         response.body_mut().revoke_on_error(counted);
@@ -207,14 +218,14 @@ impl Forwarding<'_> {
                 Err(error) => error,
             };
             let is_unprocessed = matches!(fault, FailureCause::Refused | FailureCause::Retired);
-            let again = copy.filter(|_| repeatable || is_unprocessed);
+            let may_repeat = repeatable || (is_unprocessed && !has_body);
             // A replica that refuses all calls has to be left out.
             let is_excused = !was_closed
                 && (matches!(fault, FailureCause::ClosedIdle | FailureCause::Retired)
-                    || (fault == FailureCause::Refused && again.is_some()));
+                    || (fault == FailureCause::Refused && may_repeat));
             if fault == FailureCause::Client
                 || (is_unprocessed && is_excused)
-                || (fault == FailureCause::ClosedIdle && unsent.is_some())
+                || (fault == FailureCause::ClosedIdle && !is_sent)
             {
                 checked.discard();
             }
@@ -222,7 +233,7 @@ impl Forwarding<'_> {
                 FailureCause::Client => return Err(ForwardError::ClientAborted(why)),
                 _ if is_excused => {
                     was_closed = true;
-                    (next, same_replica) = (unsent.or(again), Some(replica));
+                    (tries_again, same_replica) = (!is_sent || may_repeat, Some(replica));
                     reuse = reuse.max(ConnReuse::New);
                 }
                 _ => {
@@ -232,10 +243,9 @@ impl Forwarding<'_> {
                         fault == FailureCause::Unreachable,
                     );
                     failed.push(replica.alloc);
-                    if failed.len() < ATTEMPTS {
-                        // What no replica has seen costs nothing.
-                        next = unsent.or_else(|| again.filter(|_| backend.may_retry()));
-                    }
+                    // What no replica has seen costs nothing.
+                    tries_again = failed.len() < ATTEMPTS
+                        && (!is_sent || (may_repeat && backend.may_retry()));
                 }
             }
             error = if is_unprocessed {
@@ -260,121 +270,169 @@ impl Forwarding<'_> {
         Some(conn)
     }
 
-    /// Sends a request to one replica.
+    /// Sends a request to one replica. Its head stays, for another attempt.
     async fn attempt(
         &self,
-        request: Box<Request<RequestBody>>,
+        request: &mut Request<RequestBody>,
         replica_guard: ReplicaGuard,
         reuse: ConnReuse,
         upgrade: Option<OnUpgrade>,
     ) -> Result<Response<ResponseBody>, AttemptError> {
-        let replica = replica_guard.replica.clone();
-        let thread = self.client.thread;
-        let connector = Connector {
-            backend: self.backend,
-            timeout: self.client.shared.config.timeouts.connect,
-            client: (SocketAddr::new(self.from, self.client.peer.port()), self.client.local),
-        };
+        let (client, replica) = (self.client, &replica_guard.replica);
+        // Boxed, so that requests on pooled connections don't carry their state.
         if request.version() == Version::HTTP_2 {
-            let opening = replica.http2_conn(thread, !self.is_personal(&request), &connector);
-            let mut bundle = match Box::pin(opening).await {
-                Ok(bundle) => bundle,
-                Err(error) => return Err(AttemptError::connect(&error, request)),
-            };
-            let source = UpstreamConn::Http2 { _count: StreamGuard::new(&bundle.streams) };
-            return match bundle.sender.try_send_request(*request).await {
-                Ok(response) => {
-                    Ok(response.map(|body| ResponseBody::proxied(body, replica_guard, source)))
-                }
-                Err(error) => {
-                    let mut error = AttemptError::sent(error);
-                    if error.unsent.is_some() {
-                        error.fault = FailureCause::ClosedIdle;
-                    }
-                    // It counts as open until its earlier streams have ended.
-                    if matches!(error.fault, FailureCause::ClosedIdle | FailureCause::Retired) {
-                        replica.discard_http2_conn(thread, &bundle);
-                    }
-                    Err(error)
-                }
-            };
+            return Box::pin(self.attempt_http2(request, replica_guard)).await;
         }
-        let private = self.private_conn(&replica).await;
-        let is_private = private.is_some() || authenticates_connection(request.headers());
-        let is_reused = private.is_some();
-        let conn = match private {
-            Some(conn) => Ok((conn, None)),
-            None => replica.http1_conn(thread, reuse, &connector).await,
+        let private = self.private_conn(replica).await;
+        if private.is_some() || reuse == ConnReuse::Dedicated {
+            return Box::pin(self.attempt_dedicated(request, replica_guard, private, upgrade))
+                .await;
+        }
+        let conn = replica.pooled_conn(client.thread, reuse, &self.connector()).await;
+        let (mut conn, idle_since) = conn.map_err(AttemptError::connect)?;
+        if idle_since.is_none() && !conn.is_idle() {
+            let why = "it closed the connection, or answered, before the request".to_owned();
+            return Err(AttemptError { why, fault: FailureCause::Replica, is_sent: false });
+        }
+        let interim = &client.last_request.interim;
+        if self.version == Version::HTTP_11 {
+            interim.open();
+        }
+        let on_interim = |head: Response<()>| {
+            if self.version == Version::HTTP_11 && head.status() != StatusCode::CONTINUE {
+                interim.push(head.status(), head.into_parts().0.headers);
+            }
         };
-        let (mut line, idle_since) = match conn {
-            Ok(line) => line,
-            Err(error) => return Err(AttemptError::connect(&error, request)),
-        };
-        let mut response = line.try_send_request(*request).await.map_err(|error| {
-            let is_response = error.error().is_parse();
-            let mut error = AttemptError::sent(error);
-            if (is_reused || idle_since.is_some())
+        let mut response = conn.send(request, on_interim).await.map_err(|cause| {
+            let mut error = AttemptError::sent(&*cause);
+            if let Some(since) = idle_since
                 && error.fault == FailureCause::Replica
-                && !is_response
+                && !cause.is::<MalformedResponse>()
             {
-                if let Some(since) = idle_since {
-                    replica.record_idle_close(since.elapsed());
-                }
+                replica.record_idle_close(since.elapsed());
                 error.fault = FailureCause::ClosedIdle;
             }
             error
         })?;
-        if headers::has_unknown_coding(response.headers()) {
-            let why = format!("its {}", ForwardError::UnknownCoding);
-            return Err(AttemptError { why, fault: FailureCause::Replica, unsent: None });
+        accept_http1(&mut response, false)?;
+        // After such a challenge, the client's credential gets a new connection.
+        let thread = Some(client.thread).filter(|_| !authenticates_connection(response.headers()));
+        Ok(response
+            .map(|()| ResponseBody::proxied(replica_guard, UpstreamBody::Pooled(conn, thread))))
+    }
+
+    fn connector(&self) -> Connector<'_> {
+        Connector {
+            backend: self.backend,
+            timeout: self.client.shared.config.timeouts.connect,
+            client: (SocketAddr::new(self.from, self.client.peer.port()), self.client.local),
         }
+    }
+
+    async fn attempt_http2(
+        &self,
+        request: &mut Request<RequestBody>,
+        replica_guard: ReplicaGuard,
+    ) -> Result<Response<ResponseBody>, AttemptError> {
+        let (replica, thread) = (&replica_guard.replica, self.client.thread);
+        let opened =
+            replica.http2_conn(thread, !self.is_personal(request), &self.connector()).await;
+        let mut bundle = opened.map_err(AttemptError::connect)?;
+        let source = UpstreamConn::Http2 { _count: StreamGuard::new(&bundle.streams) };
+        let response =
+            bundle.sender.try_send_request(take_request(request)).await.map_err(|error| {
+                let mut error = AttemptError::of_hyper(error, request);
+                if !error.is_sent {
+                    error.fault = FailureCause::ClosedIdle;
+                }
+                // It counts as open until its earlier streams have ended.
+                if matches!(error.fault, FailureCause::ClosedIdle | FailureCause::Retired) {
+                    replica.discard_http2_conn(thread, &bundle);
+                }
+                error
+            })?;
+        Ok(response
+            .map(|body| ResponseBody::proxied(replica_guard, UpstreamBody::Hyper(body, source))))
+    }
+
+    async fn attempt_dedicated(
+        &self,
+        request: &mut Request<RequestBody>,
+        replica_guard: ReplicaGuard,
+        private: Option<Http1Conn>,
+        upgrade: Option<OnUpgrade>,
+    ) -> Result<Response<ResponseBody>, AttemptError> {
+        let is_reused = private.is_some();
+        let is_private = is_reused || authenticates_connection(request.headers());
+        let mut conn = match private {
+            Some(conn) => conn,
+            None => replica_guard
+                .replica
+                .dedicated_conn(&self.connector())
+                .await
+                .map_err(AttemptError::connect)?,
+        };
+        if self.version == Version::HTTP_11 {
+            interim::relay(request, self.client.last_request.clone());
+        }
+        let mut response = conn.try_send_request(take_request(request)).await.map_err(|error| {
+            let is_response = error.error().is_parse();
+            let mut error = AttemptError::of_hyper(error, request);
+            if is_reused && error.fault == FailureCause::Replica && !is_response {
+                error.fault = FailureCause::ClosedIdle;
+            }
+            error
+        })?;
         let is_delimited = [CONTENT_LENGTH, TRANSFER_ENCODING]
             .iter()
             .any(|name| headers::has(response.headers(), name));
-        let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        if switches && upgrade.is_none() {
-            let why = "it switched protocols without being asked".to_owned();
-            return Err(AttemptError { why, fault: FailureCause::Replica, unsent: None });
+        accept_http1(&mut response, upgrade.is_some())?;
+        if let Some(client) =
+            upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS)
+        {
+            let replica = hyper::upgrade::on(&mut response);
+            self.client.shared.tasks.spawn(async move {
+                if let (Ok(client), Ok(replica)) = tokio::join!(client, replica) {
+                    tcp::relay(TokioIo::new(client), TokioIo::new(replica)).await;
+                }
+                drop((replica_guard, conn));
+            });
+            return Ok(response.map(|_| ResponseBody::text("")));
         }
-        headers::rewrite_response(response.headers_mut(), switches);
-        match upgrade.filter(|_| switches) {
-            Some(client) => {
-                let replica = hyper::upgrade::on(&mut response);
-                let (parts, _) = response.into_parts();
-                self.client.shared.tasks.spawn(async move {
-                    if let (Ok(client), Ok(replica)) = tokio::join!(client, replica) {
-                        tcp::relay(TokioIo::new(client), TokioIo::new(replica)).await;
-                    }
-                    drop((replica_guard, line));
-                });
-                Ok(Response::from_parts(parts, ResponseBody::text("")))
-            }
-            None => {
-                let source = if !is_delimited && !response.body().is_end_stream() {
-                    UpstreamConn::UntilClose { _conn: line }
-                } else if is_private {
-                    UpstreamConn::Private(line, self.client.private.clone(), self.from)
-                } else if authenticates_connection(response.headers()) {
-                    // The client's credential gets a new connection.
-                    UpstreamConn::Http1(line, None)
-                } else {
-                    UpstreamConn::Http1(
-                        line,
-                        Some(thread).filter(|_| reuse != ConnReuse::Dedicated),
-                    )
-                };
-                Ok(response.map(|body| ResponseBody::proxied(body, replica_guard, source)))
-            }
-        }
+        let source = if !is_delimited && !response.body().is_end_stream() {
+            UpstreamConn::UntilClose { _conn: conn }
+        } else if is_private {
+            UpstreamConn::Private(conn, self.client.private.clone(), self.from)
+        } else {
+            UpstreamConn::Dedicated { _conn: conn }
+        };
+        Ok(response
+            .map(|body| ResponseBody::proxied(replica_guard, UpstreamBody::Hyper(body, source))))
     }
 }
 
-/// The same request without a body.
-fn clone_without_body(request: &Request<RequestBody>) -> Box<Request<RequestBody>> {
-    let mut copy = Request::new(RequestBody::default());
-    copy.method_mut().clone_from(request.method());
-    copy.uri_mut().clone_from(request.uri());
-    *copy.version_mut() = request.version();
-    copy.headers_mut().clone_from(request.headers());
-    Box::new(copy)
+/// Checks that a response can be passed on, and rewrites its headers.
+fn accept_http1<B>(response: &mut Response<B>, may_switch: bool) -> Result<(), AttemptError> {
+    let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let why = if headers::has_unknown_coding(response.headers()) {
+        format!("its {}", ForwardError::UnknownCoding)
+    } else if switches && !may_switch {
+        "it switched protocols without being asked".to_owned()
+    } else {
+        headers::rewrite_response(response.headers_mut(), switches);
+        return Ok(());
+    };
+    Err(AttemptError { why, fault: FailureCause::Replica, is_sent: true })
+}
+
+/// Takes a request. One without a body leaves a copy; no other is sent twice.
+fn take_request(request: &mut Request<RequestBody>) -> Request<RequestBody> {
+    let taken = std::mem::take(request);
+    if taken.body().is_end_stream() {
+        request.method_mut().clone_from(taken.method());
+        request.uri_mut().clone_from(taken.uri());
+        *request.version_mut() = taken.version();
+        request.headers_mut().clone_from(taken.headers());
+    }
+    taken
 }

@@ -27,7 +27,7 @@ pub(super) struct InterimQueue {
 /// Handles the informational responses to one attempt of a request.
 pub(super) fn relay(request: &mut Request<RequestBody>, client: Arc<LastRequest>) {
     let (continued, number) = (request.body().continue_signal(), client.number());
-    client.interim.is_open.store(true, Relaxed);
+    client.interim.open();
     hyper::ext::on_informational(request, move |response| match response.status() {
         // The client gets its own when the body is first read.
         StatusCode::CONTINUE => continued.iter().for_each(|signal| signal.notify_one()),
@@ -39,7 +39,12 @@ pub(super) fn relay(request: &mut Request<RequestBody>, client: Arc<LastRequest>
 }
 
 impl InterimQueue {
-    fn push(&self, status: StatusCode, mut headers: HeaderMap) {
+    /// Before a request is sent.
+    pub(super) fn open(&self) {
+        self.is_open.store(true, Relaxed);
+    }
+
+    pub(super) fn push(&self, status: StatusCode, mut headers: HeaderMap) {
         let mut bytes = lock(&self.bytes);
         if !self.is_open.load(Relaxed) || bytes.len() > PROXY_HEAD_BYTES_MAX {
             return;

@@ -1,17 +1,15 @@
 //! A replica behind a proxy: its load, its temporary ejection after failures, and the pool of idle
 //! connections to it.
 
-use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::bodies::RequestBody;
 use super::checks::CheckRecorder;
@@ -19,6 +17,7 @@ use super::connector::Connector;
 use super::counters::StatusCounters;
 use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
 use super::lock;
+use super::pooled_conn::PooledConn;
 use crate::net::Connection;
 
 /// Consecutive failures after which a replica is ejected.
@@ -35,8 +34,7 @@ const FRESH_MS: u64 = 1_000;
 const SHORT_FRESH_MS: u64 = 20;
 /// An idle connection is closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time for a connection to become ready for its next request.
-const READY_TIMEOUT: Duration = Duration::from_millis(20);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Idle connections of a thread to a replica. Internal.
 const IDLE_MAX: usize = 256;
 /// Requests at a time on one HTTP/2 connection to a replica. Internal.
@@ -44,7 +42,7 @@ const STREAMS_MAX: usize = 100;
 /// The HTTP/2 window of a response. It is fixed, since adapting it takes pings.
 const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 
-/// An HTTP/1.1 connection: one request at a time.
+/// An HTTP/1.1 connection outside the pool: one request at a time.
 pub(super) type Http1Conn = http1::SendRequest<RequestBody>;
 
 /// Which pooled connections a request may reuse.
@@ -68,6 +66,13 @@ pub(super) struct Http2Conn {
     pub(super) streams: Arc<AtomicUsize>,
 }
 
+#[derive(Debug, Default)]
+struct IdleConns {
+    /// With the time of the last response.
+    conns: Vec<(Box<PooledConn>, Instant)>,
+    is_watched: bool,
+}
+
 /// A replica that receives traffic.
 #[derive(Debug)]
 pub(super) struct Replica {
@@ -87,8 +92,8 @@ pub(super) struct Replica {
     ejected_until: AtomicU64,
     /// The idle time up to which a connection is fresh.
     fresh_ms: AtomicU64,
-    /// By thread, with the time of the last response.
-    idle: Vec<Mutex<VecDeque<(Http1Conn, Instant)>>>,
+    /// By thread.
+    idle: Vec<Mutex<IdleConns>>,
     http2_conns: Vec<Mutex<Vec<Http2Conn>>>,
 }
 
@@ -151,41 +156,32 @@ impl Replica {
 
     /// A connection that is ready for a request: an idle one of this thread, or a new one.
     /// An idle one comes with the time of its last response.
-    pub(super) async fn http1_conn(
+    pub(super) async fn pooled_conn(
         &self,
         thread: usize,
         reuse: ConnReuse,
         connector: &Connector<'_>,
-    ) -> io::Result<(Http1Conn, Option<Instant>)> {
-        if let Some(idle) =
-            self.idle.get(thread).filter(|_| matches!(reuse, ConnReuse::Any | ConnReuse::Fresh))
-        {
-            loop {
-                let Some((mut conn, since)) = lock(idle).pop_back() else { break };
-                if reuse == ConnReuse::Fresh
-                    && since.elapsed() > Duration::from_millis(self.fresh_ms.load(Relaxed))
-                {
-                    // All others are older.
-                    lock(idle).push_back((conn, since));
-                    break;
-                }
-                if conn.is_ready() {
-                    return Ok((conn, Some(since)));
-                }
-                // Its last response has ended, which its own task may not have noticed yet. It is of no use
-                // if the replica answered before it had the whole request.
-                let ready = async { !conn.is_closed() && conn.ready().await.is_ok() };
-                if timeout(READY_TIMEOUT, ready).await.unwrap_or_default() {
+    ) -> io::Result<(Box<PooledConn>, Option<Instant>)> {
+        if let Some(idle) = self.idle.get(thread).filter(|_| reuse < ConnReuse::New) {
+            let fresh = Duration::from_millis(self.fresh_ms.load(Relaxed));
+            let idle = &mut lock(idle).conns;
+            // The last one is the newest.
+            while let Some((mut conn, since)) =
+                idle.pop_if(|(_, since)| reuse == ConnReuse::Any || since.elapsed() <= fresh)
+            {
+                if conn.is_idle() {
                     return Ok((conn, Some(since)));
                 }
             }
         }
-        let ack_timeout = (reuse == ConnReuse::Dedicated).then_some(STREAM_SILENCE);
         // Boxed, since most requests reuse a connection and need not carry its state.
-        let open = Box::pin(async {
-            open_http1(connector.connect(self.address, ack_timeout, false).await?).await
-        });
-        Ok((open.await?, None))
+        let stream = Box::pin(connector.connect(self.address, None, false)).await?;
+        Ok((PooledConn::new(stream), None))
+    }
+
+    /// A connection that never enters the pool.
+    pub(super) async fn dedicated_conn(&self, connector: &Connector<'_>) -> io::Result<Http1Conn> {
+        open_http1(connector.connect(self.address, Some(STREAM_SILENCE), false).await?).await
     }
 
     /// Records that it has closed a connection after this idle time, just as a request was sent.
@@ -196,16 +192,13 @@ impl Replica {
     }
 
     /// Returns a connection to the pool after its response has ended.
-    pub(super) fn release(&self, thread: usize, conn: Http1Conn) {
-        if let Some(idle) = self.idle.get(thread) {
-            let mut idle = lock(idle);
-            let now = Instant::now();
-            while idle.front().is_some_and(|(_, since)| now.duration_since(*since) > IDLE_TIMEOUT) {
-                idle.pop_front();
-            }
-            if idle.len() < IDLE_MAX && !conn.is_closed() {
-                idle.push_back((conn, now));
-            }
+    pub(super) fn release(self: &Arc<Self>, thread: usize, conn: Box<PooledConn>) {
+        let Some(mut idle) = self.idle.get(thread).map(lock) else { return };
+        if idle.conns.len() < IDLE_MAX {
+            idle.conns.push((conn, Instant::now()));
+        }
+        if !std::mem::replace(&mut idle.is_watched, true) {
+            tokio::spawn(watch_idle(Arc::downgrade(self), thread));
         }
     }
 
@@ -254,7 +247,21 @@ impl Replica {
     }
 }
 
-async fn open_http1(stream: Connection) -> io::Result<Http1Conn> {
+/// Closes the idle connections that have expired or that the replica has closed, while it has any.
+async fn watch_idle(replica: Weak<Replica>, thread: usize) {
+    loop {
+        sleep(IDLE_CHECK_INTERVAL).await;
+        let Some(replica) = replica.upgrade() else { return };
+        let mut idle = lock(&replica.idle[thread]);
+        idle.conns.retain_mut(|(conn, since)| since.elapsed() <= IDLE_TIMEOUT && conn.is_idle());
+        if idle.conns.is_empty() {
+            idle.is_watched = false;
+            return;
+        }
+    }
+}
+
+pub(super) async fn open_http1(stream: Connection) -> io::Result<Http1Conn> {
     let handshake = http1::Builder::new()
         .allow_obsolete_multiline_headers_in_responses(true)
         .allow_spaces_after_header_name_in_responses(true)

@@ -2,6 +2,7 @@
 //! script.
 
 mod connection_auth;
+mod differential;
 mod http2;
 mod reuse;
 mod rules;

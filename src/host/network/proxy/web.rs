@@ -180,7 +180,8 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
         if request.version() < Version::HTTP_2 {
             client.last_request.record(!request.body().is_end_stream());
         }
-        handle_request(client.clone(), request)
+        // Boxed, since hyper would copy its state several times.
+        Box::pin(handle_request(client.clone(), request))
     });
     let mut connection = std::pin::pin!(builder.serve_connection_with_upgrades(stream, service));
     // Its own token: polling one takes its lock, which all threads would share.

@@ -14,7 +14,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use hyper::body::{Body, Frame};
 
-use crate::proxy::bodies::ResponseBody;
+use crate::proxy::bodies::{BodyError, ResponseBody};
 
 /// Smaller bodies fit into one packet anyway.
 const SMALL_BYTES: u64 = 1024;
@@ -81,6 +81,7 @@ pub(super) fn apply(
             body,
             encoder,
             is_flushed: true,
+            must_yield: false,
             trailers: None,
         }))
     })
@@ -91,21 +92,27 @@ struct GzipBody {
     /// Until the end of the data. It writes to memory, which can't fail.
     encoder: Option<GzEncoder<Vec<u8>>>,
     is_flushed: bool,
+    /// After each frame, hyper sends it before any error follows, and other connections get a turn.
+    must_yield: bool,
     trailers: Option<Frame<Bytes>>,
 }
 
 impl Body for GzipBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
         let Some(encoder) = &mut this.encoder else {
             return Poll::Ready(this.trailers.take().map(Ok));
         };
+        if std::mem::take(&mut this.must_yield) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let mut is_finished = false;
         while encoder.get_ref().is_empty() {
             let _ = match Pin::new(&mut this.body)
@@ -127,6 +134,7 @@ impl Body for GzipBody {
             };
         }
         let output = std::mem::take(encoder.get_mut());
+        this.must_yield = !this.body.is_end_stream() || this.is_flushed;
         if is_finished {
             this.encoder = None;
         }

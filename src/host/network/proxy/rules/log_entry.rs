@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::env::root_cause;
 use crate::proxy::Shared;
 use crate::proxy::backend::Backend;
-use crate::proxy::bodies::ResponseBody;
+use crate::proxy::bodies::{BodyError, ResponseBody};
 use crate::proxy::forward::Forwarding;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -120,17 +120,17 @@ struct LoggedBody {
 
 impl Body for LoggedBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &frame {
             Some(Ok(frame)) => self.entry.bytes += frame.data_ref().map_or(0, Bytes::len),
             Some(Err(error)) => {
-                self.entry.error = Some(format!("broke off its response: {}", root_cause(error)))
+                self.entry.error = Some(format!("broke off its response: {}", root_cause(&**error)))
             }
             None => {}
         }

@@ -130,3 +130,45 @@ async fn an_upgrade_to_http2_is_not_offered_to_the_replica() {
     assert!(!fixture.respond(OK).await.contains("upgrade"));
     assert_eq!(client.status().await, 200);
 }
+
+#[tokio::test]
+async fn an_idle_connection_that_the_replica_closes_is_closed_too() {
+    let fixture = Fixture::start(ORCH, &[]).await;
+    let mut client = fixture.client(GET).await;
+    let mut replica = fixture.accept().await;
+    replica.head().await;
+    replica.send(OK).await;
+    assert_eq!(client.status().await, 200);
+    replica.0.shutdown().await.unwrap();
+    assert!(!soon(has_more(&replica)).await);
+}
+
+#[tokio::test]
+async fn a_replica_that_answers_early_still_gets_the_body() {
+    let fixture = Fixture::start(ORCH, &[]).await;
+    let mut client =
+        fixture.client("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\n\r\n").await;
+    let mut replica = fixture.accept().await;
+    replica.head().await;
+    replica.send(OK).await;
+    assert_eq!(client.status().await, 200);
+    client.send("body").await;
+    replica.read_until("body").await;
+    assert!(!soon(has_more(&replica)).await);
+}
+
+/// A client that gets nothing at all may repeat its request.
+#[tokio::test]
+async fn a_response_that_breaks_at_once_has_a_head_and_no_end() {
+    for rules in ["", "compress: true"] {
+        let fixture = Fixture::with_rules(rules).await;
+        let request = "POST / HTTP/1.1\r\nhost: shop.test\r\naccept-encoding: gzip\r\n\r\n";
+        let mut client = fixture.client(request).await;
+        let head = "HTTP/1.1 200 OK\r\ncontent-type: text/html\r\ntransfer-encoding: chunked";
+        fixture.respond(&format!("{head}\r\n\r\n2\r\nok\r\nx\r\n")).await;
+        assert_eq!(client.head().await.contains("gzip"), !rules.is_empty());
+        let mut rest = Vec::new();
+        soon(client.0.read_to_end(&mut rest)).await.unwrap();
+        assert!(!rest.is_empty() && !rest.ends_with(b"0\r\n\r\n"), "{rest:?}");
+    }
+}
