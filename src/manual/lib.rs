@@ -5,8 +5,12 @@
 /// One topic of the manual.
 #[derive(Debug, Clone, Copy)]
 pub struct Page {
+    /// The part of the manual that has it.
+    pub part: &'static str,
     /// The argument of `orch help`; the file's name without `.md`.
     pub name: &'static str,
+    /// Names that released programs have for its sections.
+    pub aliases: &'static [&'static str],
     /// The whole page, in Markdown.
     pub text: &'static str,
 }
@@ -20,86 +24,60 @@ pub struct SearchHit {
 }
 
 macro_rules! pages {
-    ($($name:literal)*) => {
-        &[$(Page { name: $name, text: include_str!(concat!($name, ".md")) }),*]
+    ($($part:literal { $($name:literal $(($($alias:literal)*))?)* })*) => {
+        &[$($(Page {
+            part: $part,
+            name: $name,
+            aliases: &[$($($alias),*)?],
+            text: include_str!(concat!($name, ".md")),
+        },)*)*]
     };
 }
 
-/// All pages, in reading order.
-pub const PAGES: &[Page] = pages![
-    "troubleshooting"
-    "start"
-    "console"
-    "install"
-    "declared"
-    "hosts"
-    "kubernetes"
-    "security"
-    "access"
-    "upgrade"
-    "backup" "scheduled-backups"
-    "volumes" "volume-moves"
-    "operations"
-    "pools"
-    "on-call"
-    "builtin-alerts"
-    "monitoring"
-    "anomalies"
-    "autoscaling"
-    "automation"
-    "alerts"
-    "jobs"
-    "scheduling"
-    "fetch"
-    "compose"
-    "deployments"
-    "sources"
-    "source-files"
-    "topics"
-    "topic-jobs"
-    "nats"
-    "jetstream"
-    "previews"
-    "images"
-    "workflows"
-    "step-cache"
-    "steps"
-    "pipelines"
-    "budgets"
-    "configuration"
-    "secrets"
-    "projects"
-    "advice"
-    "policies"
-    "notifications"
-    "networking"
-    "cluster-network-hosts"
-    "cluster-networks"
-    "load-balancer"
-    "route-rules"
-    "commands"
-    "settings"
-    "metrics"
-    "series"
-    "traces"
-    "api"
-    "marathon"
-    "marathon-api"
-    "mesos"
-    "mesos-site"
-    "cron"
-    "zookeeper"
-    "zookeeper-migration"
-    "zookeeper-import"
-    "limits"
-    "comparison"
-    "benchmarks"
-    "terms"
-];
+/// All pages by part, in reading order, with their aliases.
+pub static PAGES: &[Page] = pages! {
+    "Start" {
+        "start" "concepts" "tutorial" "compose" "console"
+    }
+    "Install" {
+        "download" "one-host" "install" "declared" "kubernetes" "checklist"
+    }
+    "Run applications" {
+        "jobs" "deployments" "images" "secrets" "configuration" "databases"
+        "volumes" ("volume-moves") "scheduling" "autoscaling"
+    }
+    "Network" {
+        "networking" "load-balancer" ("route-rules") "cluster-networks" ("cluster-network-hosts")
+    }
+    "Automate" {
+        "scheduled-jobs" "workflows" ("steps" "step-cache" "budgets")
+        "sources" ("source-files" "pipelines" "previews")
+        "topics" ("topic-jobs" "nats" "jetstream")
+    }
+    "Watch" {
+        "monitoring" ("on-call") "alerts" ("notifications" "builtin-alerts") "advice" ("anomalies")
+        "traces"
+    }
+    "Operate" {
+        "operations" ("pools" "hosts" "automation") "backup" ("scheduled-backups") "upgrade"
+        "troubleshooting"
+    }
+    "People" {
+        "security" "access" "projects" "policies"
+    }
+    "Move to orch" {
+        "mesos-site" "marathon" "marathon-api" "mesos" "cron" "zookeeper" "zookeeper-migration"
+        "zookeeper-import" "comparison"
+    }
+    "Reference" {
+        "job-file" ("fetch") "compose-keys" "permissions" "commands" "settings" "api"
+        "metrics" ("series") "limits" "terms" "benchmarks"
+    }
+};
 
-/// The page of that name.
+/// The page of that name or alias.
 pub fn page(name: &str) -> Option<&'static Page> {
-    PAGES.iter().find(|page| page.name == name)
+    PAGES.iter().find(|page| page.name == name || page.aliases.contains(&name))
 }
 
 impl Page {
@@ -156,13 +134,13 @@ mod tests {
     #[test]
     fn readers_see_no_comments() {
         let text = "# A\n\n<!-- table: x -->\n\n| x |\n\n<!-- end -->\n\nEnd.\n";
-        assert_eq!(Page { name: "a", text }.plain(), "# A\n\n| x |\n\nEnd.\n");
+        assert_eq!(Page { text, ..PAGES[0] }.plain(), "# A\n\n| x |\n\nEnd.\n");
     }
 
     #[test]
     fn a_word_is_found_with_its_section() {
         let text = "# Jobs\n\nHow to write them.\n\n## Ports\n\nA free\nPort.\n```\n## no\n```\n";
-        let page = Page { name: "jobs", text };
+        let page = Page { name: "jobs", text, ..PAGES[0] };
         assert_eq!((page.title(), page.summary()), ("Jobs", "How to write them."));
         assert_eq!(page.find(&["PORT", "free"]), [SearchHit { page: "jobs", section: "Ports" }]);
         assert_eq!(page.find(&["write"]), [SearchHit { page: "jobs", section: "Jobs" }]);

@@ -207,7 +207,7 @@ groups:
 
 /// The templates of the manual, in order.
 fn manual_templates() -> Vec<&'static str> {
-    let blocks = include_str!("../../src/manual/notifications.md").split("```text\n").skip(1);
+    let blocks = include_str!("../../src/manual/alerts.md").split("```text\n").skip(1);
     blocks.filter_map(|block| block.split("```").next()).collect()
 }
 

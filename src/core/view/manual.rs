@@ -17,6 +17,12 @@ pub struct ListManual {
 pub struct ManualRow {
     /// The page's name, as `orch help` takes it.
     pub page: String,
+    /// The part of the manual that has the page.
+    #[serde(default)]
+    pub part: String,
+    /// Other names of the page.
+    #[serde(default)]
+    pub aliases: Vec<String>,
     /// The page's title.
     pub title: String,
     /// The page's one-sentence summary.

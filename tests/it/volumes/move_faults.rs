@@ -160,7 +160,7 @@ fn postgresql_survives_each_fault_in_each_phase() {
     shell.run("orch stop db --wait").ok();
     cluster.kill(current);
     shell.wait(&format!("orch node remove {current}"));
-    let page = include_str!("../../../src/manual/volume-moves.md").replace("n1", other);
+    let page = include_str!("../../../src/manual/volumes.md").replace("n1", other);
     let block = page.split("```").find(|block| block.contains("old.tar.gz")).unwrap();
     shell.run(&format!("{}orch restart db", block.trim_start_matches("sh"))).ok();
     shell.wait("sh sql 'select i from t' | grep -x 1");

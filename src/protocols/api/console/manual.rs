@@ -16,6 +16,8 @@ pub(crate) const ROUTES: &[Route] = &[route!(list_manual, Token), route!(read_ma
 fn row(page: &Page, section: Option<&str>) -> ManualRow {
     ManualRow {
         page: page.name.to_owned(),
+        part: page.part.to_owned(),
+        aliases: page.aliases.iter().map(ToString::to_string).collect(),
         title: page.title().to_owned(),
         summary: page.summary().to_owned(),
         section: section.map(str::to_owned),
