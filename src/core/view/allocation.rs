@@ -199,6 +199,9 @@ pub struct LogLine {
     /// With `note`: `earlier` or `later` lines were left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
+    /// With `note` or `error`: the output no longer exists, so that another attempt does not help.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gone: bool,
     /// Why the stream ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

@@ -24,6 +24,7 @@ pub mod checks;
 pub mod deployment;
 pub mod endpoint;
 pub mod event;
+pub mod feature;
 pub mod files;
 pub mod framework;
 pub mod graph;

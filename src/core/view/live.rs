@@ -195,6 +195,15 @@ pub struct JobView {
     pub replicas: BTreeMap<String, AllocationRow>,
     /// What they use, by allocation.
     pub used: BTreeMap<String, Used>,
+    /// The images of its tasks and steps, as the job file names them.
+    #[serde(default)]
+    pub images: Vec<String>,
+    /// The named volumes and host paths that they mount, as `SOURCE:TARGET` or `SOURCE:TARGET:ro`.
+    #[serde(default)]
+    pub mounts: Vec<String>,
+    /// The name of a service or system job in the cluster's DNS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_name: Option<String>,
     /// The addresses of its ready replicas.
     pub endpoints: Vec<Endpoint>,
     /// What to do next.

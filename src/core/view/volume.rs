@@ -19,8 +19,11 @@ pub struct VolumeRow {
     pub size: Option<u64>,
     /// The jobs that have it on this node, also stopped ones.
     pub used_by: Vec<String>,
-    /// Whether a container mounts it, or a job that is not stopped needs it.
+    /// Whether a container mounts it, or a job that is not stopped needs it now.
     pub in_use: bool,
+    /// Whether a scheduled job or workflow that is not stopped mounts it in its runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub used_by_runs: bool,
     /// Of an anonymous volume: the number of its replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,

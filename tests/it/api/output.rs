@@ -113,6 +113,7 @@ async fn what_an_agent_no_longer_has_is_reported_with_what_is_left() {
         };
         let reported = format!("the output of web.0 (a3, version 2) is gone: it was cleaned{left}");
         assert_eq!(last["error"], reported, "{query}");
+        assert_eq!(last["gone"], true);
     }
 }
 
@@ -129,6 +130,7 @@ async fn nodes_that_are_gone_are_named() {
     let reported = lines[2]["error"].as_str().unwrap();
     let expected = "the output of web.0 (a3, version 2) can't be read now: node n1 is disconnected";
     assert!(reported.starts_with(expected), "{reported}");
+    assert!(lines[2]["gone"].is_null());
 
     api.propose(Command::RemoveNode { node }).await;
     let detail = api.get("/v1/allocations/a3/logs").await.problem(404, "not_found");

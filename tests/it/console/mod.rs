@@ -2,6 +2,7 @@
 //! `src/console/tests/scenarios.mjs` and the files beside it.
 
 mod browser;
+mod features;
 mod types;
 
 use std::sync::atomic::{AtomicBool, Ordering};

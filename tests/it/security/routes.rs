@@ -51,6 +51,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/deployments",
             "GET /v1/deployments/{id}",
             "GET /v1/events",
+            "GET /v1/features",
             "GET /v1/graph",
             "GET /v1/jobs",
             "GET /v1/jobs/{name}",

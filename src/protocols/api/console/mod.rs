@@ -1,6 +1,8 @@
 //! The pages of the console, and of the manual.
 
+mod features;
 pub(super) mod manual;
 pub(super) mod pages;
 
-pub(crate) const RESOURCES: crate::http::routes::Resources = &[manual::ROUTES, pages::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources =
+    &[features::ROUTES, manual::ROUTES, pages::ROUTES];

@@ -14,9 +14,11 @@ use crate::consensus::View;
 use crate::control::{Caller, Context, Problem, ProjectScope};
 use crate::limits::MAP_REPLICAS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
+use crate::model::agent::DOMAIN;
 use crate::model::allocation::{AllocStatus, Allocation, Desired};
+use crate::model::job::{JobKind, VolumeMount, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
-use crate::model::run::RunId;
+use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Timestamp;
 use crate::query::{allocation, deployment, endpoint, job, node, project};
 use crate::server::AgentUsage;
@@ -299,13 +301,28 @@ fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &ViewInputs) -> Opt
         let key = row.id.clone().unwrap_or_else(|| format!("unplaced.{}", row.index));
         (key, row)
     });
+    let spec = known.spec();
+    let images: BTreeSet<_> = spec.all_tasks().filter_map(|task| Some(task.image()?.0)).collect();
+    let mounts: BTreeSet<_> =
+        spec.all_tasks().flat_map(|task| &task.volumes).filter_map(mount_text).collect();
+    let has_name = matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
     Some(JobView {
+        images: images.into_iter().map(str::to_owned).collect(),
+        mounts: mounts.into_iter().collect(),
+        dns_name: has_name.then(|| format!("{}.{}.{DOMAIN}", id.name, id.project)),
         replicas: replicas.collect(),
         used: sources.used_of(view.state.live_of(id)),
         endpoints: endpoint::list(&view.state, view.applied_index, id, known, None).endpoints,
         next_steps,
         status,
     })
+}
+
+fn mount_text(mount: &VolumeMount) -> Option<String> {
+    let (VolumeSource::Named(source) | VolumeSource::Path(source)) = &mount.source else {
+        return None;
+    };
+    Some(format!("{source}:{}{}", mount.target, if mount.read_only { ":ro" } else { "" }))
 }
 
 fn nodes(state: &State, now: Timestamp, sources: &ViewInputs) -> NodesView {
@@ -351,10 +368,16 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
         };
         (row.name, host)
     });
+    // Each run has an index of its own, so that a later one replaces no allocation.
+    let is_of_failed_last_run = |alloc: &Allocation| {
+        let last = state.runs().of(&alloc.job).next_back();
+        last.is_some_and(|run| run.id.number == alloc.index && run.status == RunStatus::Failed)
+    };
     // Those that have failed are what people look for, until they are replaced.
     let has_failed = |alloc: &Allocation| {
         alloc.status == AllocStatus::Failed
             && matches!(alloc.desired, Desired::Run)
+            && (alloc.grant.attempt.is_none() || is_of_failed_last_run(alloc))
             && state.replica(&alloc.job, alloc.index).is_some_and(|newest| newest.id == alloc.id)
     };
     let shown = |alloc: &&Arc<Allocation>| !alloc.ended() || has_failed(alloc);

@@ -276,7 +276,13 @@ impl VolumeCatalog {
         }
         let read = Permission::new(Verb::Read, Kind::Job);
         let visible = users.iter().filter(|(job, _)| caller.may(read, Some(&job.project)));
+        let used_by_runs = users.iter().filter_map(|(job, _)| self.state.job(job)).any(|job| {
+            job.active()
+                && job.spec().kind == JobKind::Workflow
+                && volumes_of(&self.state, job.spec()).any(|(one, _)| one == id)
+        });
         Some(VolumeRow {
+            used_by_runs,
             process: volume.process,
             record: query::volume::record(&self.state, &id, &copy, &|job| {
                 caller.may(read, Some(&job.project))

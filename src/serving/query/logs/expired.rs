@@ -68,11 +68,17 @@ impl ExpiredAllocation {
         LogOrigin { job: self.job.clone(), index: self.index, id: self.id, node: self.node.clone() }
     }
 
+    fn is_node_removed(&self, context: &Context) -> bool {
+        let state = context.consensus.views().borrow().state.clone();
+        self.node.parse().is_ok_and(|name| state.node(&name).is_none())
+    }
+
     /// Its output, from the node that has it.
     pub async fn source(&self, context: &Context, request: SessionRequest) -> ReplicaLogSource {
         let request = SessionRequest { node: self.node.clone(), alloc: self.id.0, ..request };
         match context.agents.open_session(request).await {
             Ok(session) => ReplicaLogSource::expired(self.origin(), session),
+            Err(_) if self.is_node_removed(context) => ReplicaLogSource::removed(self.origin()),
             Err(error) => {
                 let why =
                     format!("the output of {} ({}) can't be read: {error}", self.replica, self.id);

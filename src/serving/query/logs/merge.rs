@@ -50,6 +50,10 @@ impl LogOrigin {
         }
     }
 
+    fn gone(&self, why: &str) -> String {
+        format!("the output of {}.{} ({}) is gone: {why}", self.job, self.index, self.id)
+    }
+
     fn label(&self, line: LogLine) -> LogLine {
         let (project, job) = (self.job.project.to_string(), self.job.name.to_string());
         LogLine {
@@ -129,6 +133,14 @@ impl ReplicaLogSource {
     /// The source of an allocation that has expired from the state.
     pub fn expired(origin: LogOrigin, session: SessionChannels) -> Self {
         Self::of(origin, SourceState::Open(session))
+    }
+
+    /// Only returns the error of an expired allocation whose node was removed.
+    pub fn removed(origin: LogOrigin) -> Self {
+        let error = origin.gone(&format!("node {} was removed from the cluster", origin.node));
+        let mut source = Self::of(origin, SourceState::Ended);
+        source.append(LogLine { error: Some(error), gone: true, ..LogLine::default() });
+        source
     }
 
     /// Only returns the error.
@@ -221,7 +233,8 @@ impl ReplicaLogSource {
             }
             Some(Frame::Error(error)) if error.code == "not_found" && self.may_be_missing => {
                 self.state = SourceState::Ended;
-                return self.note(error.message);
+                let note = Some(self.origin.gone(&error.message));
+                return self.append(LogLine { note, gone: true, ..LogLine::default() });
             }
             Some(Frame::Logs(logs)) => {
                 let times = checks.since..=checks.until.unwrap_or(u64::MAX);
@@ -258,7 +271,9 @@ impl ReplicaLogSource {
         let (lines, error) = fallback.render(why);
         let own = |(at, line)| (at, self.origin.label(line));
         self.lines.extend(lines.into_iter().map(own));
-        self.fail(error);
+        let gone = matches!(why, LogsUnavailable::Permanent(_));
+        self.append(LogLine { error: Some(error), gone, ..LogLine::default() });
+        self.state = SourceState::Ended;
     }
 
     fn fail(&mut self, error: String) {
@@ -581,6 +596,18 @@ mod tests {
         let lines = all(LogMerger { sources: vec![one, two, three], checks }, false).await;
         assert!(lines[..2].iter().all(|(_, text)| text.contains("too old")), "{lines:?}");
         assert_eq!(lines[2..], [(2, "5".to_owned())]);
+    }
+
+    #[tokio::test]
+    async fn output_that_no_longer_exists_is_marked() {
+        let (feed, one) = source(0);
+        let error =
+            crate::rpc::v1::SessionError { code: "not_found".into(), message: "cleaned".into() };
+        feed.send(SessionFrame { frame: Some(Frame::Error(error)) }).await.unwrap();
+        let removed = ReplicaLogSource::removed(source(1).1.origin);
+        let lines = LogMerger::new(vec![one.optional(), removed]).next(false).await.unwrap();
+        assert_eq!(lines[0].note.as_deref(), Some("the output of web.0 (a0) is gone: cleaned"));
+        assert!(lines[0].gone && lines[1].gone, "{lines:?}");
     }
 
     #[tokio::test]

@@ -26,8 +26,8 @@ pub struct LogWindow {
     bytes: usize,
     /// The nearest line that was left out; all beyond it are left out too.
     boundary: Option<LineKey>,
-    /// Notes and errors about whole allocations.
-    problems: [Vec<LogLine>; 2],
+    /// Notes and errors about whole allocations; of each, first those whose output is gone.
+    problems: [Vec<LogLine>; 4],
 }
 
 fn size(line: &LogLine) -> usize {
@@ -53,7 +53,7 @@ impl LogWindow {
     /// Adds a line or a part of one; false if it is beyond the boundary.
     pub fn push(&mut self, key: LineKey, line: LogLine) -> bool {
         if line.task.is_empty() {
-            let kind = usize::from(line.error.is_some());
+            let kind = 2 * usize::from(line.error.is_some()) + usize::from(!line.gone);
             self.problems[kind].push(line);
             return true;
         }
@@ -94,6 +94,7 @@ impl LogWindow {
             lines.extend(problems.by_ref().take(LISTED_PROBLEMS));
             let text = format!("output of {} more allocations is missing", problems.len());
             lines.extend(problems.next().map(|next| LogLine {
+                gone: next.gone,
                 error: next.error.and(Some(text.clone())),
                 note: next.note.and(Some(text)),
                 ..LogLine::default()
