@@ -8,7 +8,7 @@ use crate::http::extract::{ListScope, Params};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::job::{JobKind, JobSpec};
+use crate::model::job::{JobKind, TaskSpec};
 use crate::model::name::ProjectName;
 use crate::state::State as ClusterState;
 use crate::view::feature::Features;
@@ -71,7 +71,7 @@ fn unused(
     let volumes = state.volumes().all().any(|(_, one)| own(&one.project))
         || jobs()
             .any(|job| !job.volume_nodes.is_empty() || job.spec().named_volumes().next().is_some());
-    let networks = jobs().any(|job| job.spec().parts().any(JobSpec::has_cluster_network));
+    let networks = jobs().any(|job| job.spec().all_tasks().any(TaskSpec::has_cluster_network));
     let zookeeper = state.zk().node_count() > BUILT_IN_ZNODES
         || state.zk().session_count() > 0
         || state.zk_imports().next().is_some();
