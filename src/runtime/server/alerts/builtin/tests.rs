@@ -192,7 +192,7 @@ impl Scenario {
 
 #[test]
 fn the_manual_lists_every_rule() {
-    let manual = include_str!("../../../../manual/alerts.md");
+    let manual = include_str!("../../../../manual/metrics.md");
     for BuiltinRule { name, severity, hold, about, .. } in RULES {
         let hold = if hold.0 == 0 { "-".to_owned() } else { hold.to_string() };
         let row = format!("| `{name}` | {severity} | {about} | {hold} |");
