@@ -21,13 +21,13 @@ pub enum KeyClass {
 
 use KeyClass::{Bounded, Harmless, Needs};
 
-const QUOTA: KeyClass = Bounded("quota");
-const OWNER: KeyClass = Bounded("one project owns the name");
-const FIRST: KeyClass = Bounded("one job has it at a time; a refusal names that job");
+const QUOTA: KeyClass = Bounded("the project's quota");
+const OWNER: KeyClass = Bounded("names that are free, the project's own, or shared with it");
+const FIRST: KeyClass = Bounded("ports that no other job has; a refusal names that job");
 const SECRETS: KeyClass = Bounded("secrets of the project, with `use:secret`");
 const VARIABLES: KeyClass = Bounded("variables of the project, with `read:variable`");
 const JOBS: KeyClass = Bounded("jobs of the project that the caller may change");
-const NODES: KeyClass = Bounded("nodes of the project");
+const NODES: KeyClass = Bounded("nodes that the project may use");
 const MEMORY: KeyClass = Needs(Overcommit, "above both the reservation and the project's maximum");
 pub(super) const ALWAYS: &str = "";
 
@@ -48,9 +48,9 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
              placement", Harmless),
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas autoscale per completions parallelism", QUOTA),
-    ("job", "priority", Bounded("`--max-priority`")),
+    ("job", "priority", Bounded("the project's `--max-priority`")),
     ("job", "budget gang", Harmless),
-    ("job", "labels", Bounded("a `marathon.id` counts for the project that had it first")),
+    ("job", "labels", Bounded("a `marathon.id` is ignored if another project had it first")),
     ("task", "entrypoint command args env_file ports networks resources limits deploy cpus config \
               tmpfs user working_dir stop_signal stop_grace_period cap_drop read_only pull_policy \
               registry healthcheck readiness metrics logs labels legacy_environment fetch scratch",
@@ -58,9 +58,9 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("task", "mem_reservation", QUOTA),
     ("task", "volumes networks", OWNER),
     ("task", "secrets", SECRETS),
-    ("task", "identity", Bounded("roles that the caller has too")),
-    ("task", "volumes", Needs(HostPath, "with a path of the host")),
-    ("task", "image", Needs(Privileged, "without one")),
+    ("task", "identity", Bounded("the caller needs all permissions of the job's roles")),
+    ("task", "volumes", Needs(HostPath, "if it is a path of the host")),
+    ("task", "image", Needs(Privileged, "if it is absent: the task is a process on the host")),
     ("task", "network_mode", Needs(HostNetwork, "`host`")),
     ("task", "cap_add", Needs(Capabilities, ALWAYS)),
     ("task", "mem_limit", MEMORY),
@@ -70,7 +70,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("ports", "host", FIRST),
     ("networks", "aliases address internal ipv6 scope allow", Harmless),
     ("networks", "name external", OWNER),
-    ("networks", "external", Needs(Engine, "if no project owns it")),
+    ("networks", "external", Needs(Engine, "if no project owns that network or volume")),
     ("networks", "subnets driver_opts", Needs(Engine, ALWAYS)),
     ("networks.subnets", "subnet gateway ip_range", Harmless),
     ("resources", "cpu memory disk gpu", QUOTA),
@@ -87,11 +87,11 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("env_file", "path required format", Harmless),
     ("volumes", "type target read_only disposable per_replica writers move bind volume tmpfs", Harmless),
     ("volumes", "source", OWNER),
-    ("volumes", "source", Needs(HostPath, "with a path of the host")),
+    ("volumes", "source", Needs(HostPath, "if it is a path of the host")),
     ("volumes.tmpfs", "size mode options", Harmless),
     ("volumes.bind", "create_host_path propagation", Harmless),
     ("volumes.volume", "nocopy subpath", Harmless),
-    ("volumes.volume", "external", Needs(Engine, "if no project owns it")),
+    ("volumes.volume", "external", Needs(Engine, "if no project owns that network or volume")),
     ("volumes.volume", "driver", Needs(Engine, "other than `local`")),
     ("volumes.volume", "driver_opts", Needs(Privileged, ALWAYS)),
     ("environment", "on_change", Harmless),
@@ -102,7 +102,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("config", "content secret on_change encoding mode uid gid", Harmless),
     ("config", "var template", VARIABLES),
     ("fetch", "sha256 extract executable to cache", Harmless),
-    ("fetch", "url", Needs(HostPath, "`file:`")),
+    ("fetch", "url", Needs(HostPath, "if it is a `file:` URL")),
     ("fetch", "secret", SECRETS),
     ("logging", "options", Harmless),
     ("logging", "driver", Needs(Engine, "other than `json-file`, `local` and `none`")),
@@ -115,7 +115,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("logs", "keep size", Harmless),
     ("autoscale", "min max", QUOTA),
     ("autoscale", "cpu memory requests latency query backlog schedule up down predict", Harmless),
-    ("autoscale.query", "expr", Bounded("series of the project, with `read:metrics`")),
+    ("autoscale.query", "expr", Bounded("metrics of the project, with `read:metrics`")),
     ("autoscale.query", "per_replica", Harmless),
     ("autoscale.backlog", "topic", Bounded("own and granted topics, with `read:topic`")),
     ("autoscale.backlog", "per_replica subscription", Harmless),
@@ -134,7 +134,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
                 auto_revert max_unavailable max_surge steps checks", Harmless),
     ("update.steps", "traffic check pause", Harmless),
     ("update.checks", "errors latency", Harmless),
-    ("update.checks", "query", Bounded("series of the project, with `read:metrics`")),
+    ("update.checks", "query", Bounded("metrics of the project, with `read:metrics`")),
     ("update.checks", "job", JOBS),
     ("expose", "mode balance sticky redirect_to_https priority group timeout max_requests", Harmless),
     ("expose", "strip_prefix upstream ca insecure server_name proxy_protocol headers allow auth \
@@ -142,7 +142,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("expose.headers", "request response", Harmless),
     ("expose.auth", "basic headers", Harmless),
     ("expose.auth", "forward", Bounded("jobs of the project, and those shared with it")),
-    ("expose.auth", "forward", Needs(HostNetwork, "at a loopback address")),
+    ("expose.auth", "forward", Needs(HostNetwork, "if the URL has a loopback address")),
     ("expose.auth.basic", "users realm allow_preflight", Harmless),
     ("expose.auth.basic", "secret", SECRETS),
     ("expose", "host path redirect_from", OWNER),
@@ -159,7 +159,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("steps", "cache", Harmless),
     ("steps.cache", "for", Harmless),
     ("steps", "services questions", Harmless),
-    ("steps", "checkout", Bounded("sources of the project, with `use:secret` for all names")),
+    ("steps", "checkout", Bounded("sources of the project, with `use:secret` for all secrets")),
     ("steps", "publish", Bounded("own and granted topics, with `publish:topic`")),
     ("steps.publish", "topic body subject key id delay", Harmless),
     ("trigger", "topic", Bounded("own and granted topics, with `subscribe:topic`")),
@@ -170,7 +170,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("trigger", "cron every from until zone splay missed event job all_of variable webhook inputs overlap pause_after", Harmless),
     ("inputs", "type default choices", Harmless),
     ("on_failure.webhook", "secret", SECRETS),
-    ("on_failure", "webhook", Needs(HostNetwork, "a loopback address")),
+    ("on_failure", "webhook", Needs(HostNetwork, "if the URL has a loopback address")),
     ("on_failure", "local", Needs(HostNetwork, ALWAYS)),
 ];
 
