@@ -174,7 +174,10 @@ pub(super) const TRIGGER: &[Key] = &[
     key("until", "no run after this time"),
     key("zone", "the time zone, for example Europe/Berlin [default: UTC]"),
     key("splay", "up to this much later, always the same for a job, so that not all start at once"),
-    key("missed", "runs for times at which no server was up: one, none or all [default: one]"),
+    key(
+        "missed",
+        "runs for times at which the cluster had no majority: one, none or all [default: one]",
+    ),
     key("event", "what happens to job: completed, failed or deployed"),
     key("job", "event: the job of the project"),
     key("all_of", "instead of job: a list of jobs, each of which has completed since the last run"),

@@ -2,7 +2,7 @@
 
 use super::keys::{self, ServiceNotes, check};
 use super::service::{ComposeService, MapBuilder, is_empty};
-use super::{ports, restart};
+use super::{extension, ports, restart};
 use crate::keys as job_keys;
 use crate::limits::{JOB_DELAY_MS_MAX, NODE_GPUS_MAX, TASK_OPTION_ITEMS_MAX};
 use crate::model::time::Millis;
@@ -85,11 +85,15 @@ pub(super) fn write(
     let replicas = part("replicas").or_else(|| fields.get("scale"));
     let count = replicas.as_ref().filter(|_| kind == DeployMode::Service);
     let count = count.and_then(|item| item.scalar_text().parse().ok()).unwrap_or(1);
+    let autoscale = extension::get(service, "autoscale");
+    let max = |policy: &Node| policy.get("max")?.as_str()?.parse().ok();
+    let count = autoscale.map_or(count, |policy| max(policy).unwrap_or(2));
     let has_port = ports::write(service, count, job, notes, report);
     let one = |at| Node::new(at, Value::Number("1".to_owned()));
     match (kind, replicas) {
         (DeployMode::Global, _) => job.text("per", job.position(), "node"),
         (DeployMode::Service, Some(item)) => job.copy("replicas", Some(item)),
+        (DeployMode::Service, None) if autoscale.is_some() => {}
         (DeployMode::Service, None) => job.put("replicas", one(job.position())),
         (DeployMode::Batch, Some(item)) if item.scalar_text() != "1" => {
             job.copy("completions", Some(item))
@@ -108,14 +112,18 @@ pub(super) fn write(
     if let Some(item) = part("update_config").filter(|_| kind != DeployMode::Batch) {
         update(name, &item, has_port, &mut how, notes, report);
     }
+    let has_strategy = extension::get(service, "update").is_some_and(|update| {
+        ["strategy", "order", "max_surge"].iter().any(|key| update.get(key).is_some())
+    });
     // As Compose does: two of a worker may do everything twice.
-    if kind == DeployMode::Service && !how.has("order") {
+    if kind == DeployMode::Service && !how.has("order") && !has_strategy {
         how.text("order", job.position(), "stop-first");
     }
     let how = how.node();
     // The delay lets clients move to another replica; without one, it only prolongs the gap.
     if kind != DeployMode::Batch
         && count <= 1
+        && !has_strategy
         && how.get("order").and_then(Node::as_str) != Some("start-first")
     {
         job.text("shutdown_delay", job.position(), "0s");

@@ -11,6 +11,7 @@ mod command;
 mod defaults;
 mod deploy;
 mod environment;
+mod extension;
 mod files;
 pub mod keys;
 mod links;
@@ -57,6 +58,8 @@ pub struct ComposeFile {
 pub struct ComposeOptions {
     /// The project [default: as Compose names it].
     pub project: Option<ProjectName>,
+    /// The project in place of the directory's name.
+    pub default_project: Option<ProjectName>,
     /// The active profiles; `*` is all.
     pub profiles: Vec<String>,
     /// The services to run, with those that they depend on [default: all].

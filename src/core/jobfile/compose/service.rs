@@ -4,7 +4,7 @@
 use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::merge::as_map;
-use super::{build, command, deploy, environment, network, storage};
+use super::{build, command, deploy, environment, extension, network, storage};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::options;
 use crate::reader::{Diagnostics, Fields, Item};
@@ -124,6 +124,7 @@ pub(super) fn job(
     let mut config = MapBuilder::at(job.position());
     storage::volumes(&service, &mut job, &mut config, notes, report);
     storage::files(&service, &mut job, config, notes, report);
+    extension::write(&service, &mut job, report);
     Some(job.node())
 }
 

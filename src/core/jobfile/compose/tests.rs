@@ -2,6 +2,7 @@
 
 mod defaults;
 mod expansion;
+mod extension;
 mod names;
 mod selection;
 mod spellings;

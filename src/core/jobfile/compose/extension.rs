@@ -1,0 +1,108 @@
+//! `x-orch` of a service: keys of a job file, which are merged into the job that it has become.
+
+use super::merge::merged;
+use super::service::{ComposeService, MapBuilder};
+use crate::keys;
+use crate::model::problem::nearest;
+use crate::reader::{Diagnostics, Fields};
+use crate::tree::{Entry, Node, Value};
+
+/// Keys of a job file that a service takes. Most others have a key in Compose, from which names,
+/// groups and the job's type follow.
+const KEYS: [&str; 22] = [
+    "expose",
+    "autoscale",
+    "update",
+    "placement",
+    "priority",
+    "resources",
+    "readiness",
+    "metrics",
+    "logs",
+    "environment",
+    "identity",
+    "registry",
+    "fetch",
+    "scratch",
+    "reschedule",
+    "disconnect",
+    "shutdown_delay",
+    "publish_not_ready",
+    "endpoint_mode",
+    "replicas_owner",
+    "timeout",
+    "retries",
+];
+
+pub(super) fn get<'s>(service: &ComposeService<'s>, key: &str) -> Option<&'s Node> {
+    service.fields.get("x-orch")?.node.get(key)
+}
+
+/// What is not understood is no error: an extension may hold anything.
+pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: &mut Diagnostics) {
+    let Some(extension) = service.fields.get("x-orch") else { return };
+    let warn = |report: &Diagnostics, path: &str, remedy: &str| {
+        if let Some(loader) = &report.loader {
+            loader.warn(format!("{path} has no effect; {remedy}"));
+        }
+    };
+    if !matches!(extension.node.value, Value::Map(_)) {
+        return warn(report, &extension.path, "use a map, for example { priority: 80 }");
+    }
+    for (key, _, item) in extension.fields(report, "a map").iter().flat_map(Fields::each) {
+        if !KEYS.contains(&key) {
+            warn(report, &item.path, &remedy(key));
+            continue;
+        }
+        let mut value = item.node.clone();
+        match key {
+            "expose" => value.entries_mut().iter_mut().for_each(|port| name_port(port, job)),
+            "environment" => value = super::merge::as_map(value),
+            _ => {}
+        }
+        merge_into(job, key, value);
+    }
+}
+
+fn remedy(key: &str) -> String {
+    if key.starts_with("backup") {
+        "save the project's volumes with: orch backup put".to_owned()
+    } else if keys::names(keys::JOB).chain(keys::names(&keys::TASK)).any(|known| known == key) {
+        "use Compose's own key, or a job file".to_owned()
+    } else if let Some(near) = nearest(key, KEYS) {
+        format!("did you mean {near:?}?")
+    } else {
+        format!("valid keys: {}", KEYS.join(", "))
+    }
+}
+
+fn merge_into(job: &mut MapBuilder, key: &str, mut value: Node) {
+    if let Some(earlier) = job.get(key).cloned() {
+        job.remove(key);
+        value = merged(key, earlier, value);
+    }
+    job.put(key, value);
+}
+
+/// Replaces the number of a container's port by its name, and adds the port if the job lacks it.
+fn name_port(exposed: &mut Entry, job: &mut MapBuilder) {
+    if exposed.key.parse::<u16>().is_err() {
+        return;
+    }
+    let has = |port: &Entry, key, text| port.value.get(key).and_then(Node::as_str) == Some(text);
+    let protocol = exposed.value.get("mode").and_then(Node::as_str).filter(|mode| *mode == "udp");
+    let (number, suffix) = (exposed.key.clone(), protocol.map_or("", |_| "-udp"));
+    let protocol = protocol.unwrap_or("tcp");
+    let mut ports = job.get("ports").into_iter().flat_map(Node::entries);
+    let known =
+        ports.find(|port| has(port, "container", &number) && has(port, "protocol", protocol));
+    if let Some(port) = known {
+        return exposed.key.clone_from(&port.key);
+    }
+    exposed.key = format!("port-{number}{suffix}");
+    let is_on_host = job.get("network_mode").and_then(Node::as_str) == Some("host");
+    let host = if is_on_host { format!("{number}:") } else { String::new() };
+    let mut added = MapBuilder::at(exposed.at);
+    added.text(&exposed.key, exposed.at, format!("{host}{number}/{protocol}"));
+    merge_into(job, "ports", added.node());
+}

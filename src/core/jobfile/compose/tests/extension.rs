@@ -1,0 +1,47 @@
+//! `x-orch` of a service.
+
+use super::*;
+
+#[test]
+fn a_port_is_exposed_by_its_number_whether_it_is_published_or_not() {
+    let expose = "x-orch: { expose: { 80: { host: 'v$TAG.example.org' } } }";
+    for (ports, name, host) in [
+        ("", "port-80", None),
+        ("ports: ['8080:80'],", "port-80", Some(8080)),
+        ("ports: [{ name: web, target: 80 }],", "web", None),
+        ("network_mode: host,", "port-80", Some(80)),
+    ] {
+        let job = service(&format!("{ports} {expose}"));
+        let [port] = &job.tasks[0].ports[..] else { panic!("{ports}") };
+        assert_eq!((port.name.as_str(), port.host), (name, host), "{ports}");
+        assert_eq!(job.expose[&port.name].hosts[0].to_string(), "v7.example.org");
+    }
+}
+
+#[test]
+fn an_autoscaled_service_publishes_its_port_through_proxies() {
+    let job = service("ports: ['8080:80'], x-orch: { autoscale: { min: 2, max: 5, cpu: 60% } }");
+    assert_eq!(job.kind, JobKind::Service { replicas: 2 });
+    assert_eq!((job.tasks[0].ports[0].host, job.expose.len()), (None, 1));
+    assert_eq!(job.shutdown_delay, JobSpec::shutdown_delay_default());
+}
+
+#[test]
+fn keys_are_merged_with_those_of_compose() {
+    let job = service(
+        "deploy: { placement: { constraints: [node.labels.a == b] } }, x-orch: { \
+         placement: { require: attr.c == d }, update: { strategy: blue-green } }",
+    );
+    assert_eq!((job.placement.require.len(), job.update.order), (2, None));
+    assert!(job.placement.together.is_some());
+    let split = service("environment: [A=1], x-orch: { environment: [B=2] }");
+    assert_eq!(split, service("environment: [A=1, B=2]"));
+}
+
+#[test]
+fn only_a_wrong_value_of_a_known_key_is_an_error() {
+    for other in ["x-orch: 5", "x-orch: { job: c, image: y, exposed: 1 }"] {
+        assert_eq!(service(other), service(""));
+    }
+    assert!(problems(&with_keys("x-orch: { priority: high }"))[0].contains("priority"));
+}
