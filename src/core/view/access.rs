@@ -148,6 +148,9 @@ pub struct Whoami {
     /// The only project where it is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
+    /// The project for commands that name none; only for a caller without access to `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_project: Option<String>,
     /// Everything that it allows, for example `read:job`.
     pub permissions: Vec<String>,
     /// The projects of which it is a member, with its role there.

@@ -112,7 +112,7 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     }
     let gave_up = status.allocations.iter().any(|copy| copy.gave_up);
     if row.state == "stopped" {
-        add(format!("orch restart {name}"), "start it again");
+        add(format!("orch start {name}"), "start it again");
     } else if let Some(volume) =
         status.volumes.iter().find(|one| matches!(&*one.status, "missing" | "replaced"))
     {

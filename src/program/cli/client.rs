@@ -259,6 +259,12 @@ impl ApiClient {
         Ok(Self { servers, current, reached, quiet: true, ..self.clone() })
     }
 
+    /// Whether requests may have a token or a client certificate.
+    pub(super) fn may_authenticate(&self) -> bool {
+        self.servers.iter().any(|server| server.bearer.is_some())
+            || self.tls.client_auth_cert_resolver.has_certs()
+    }
+
     /// The servers, starting with the one that responded last.
     pub(super) fn servers_in_turn(&self) -> impl Iterator<Item = &ApiServer> {
         let first = self.current.load(Ordering::Relaxed);

@@ -11,7 +11,7 @@ use super::backends::Backends;
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{self, Format};
-use super::{bench, completion, help, since, target, version};
+use super::{bench, completion, help, own_projects, since, target, verbs, version};
 use crate::access::{
     audit, authority, contexts, issuer, login, permission, policy, project, role, secret, token,
     variable,
@@ -21,7 +21,7 @@ use crate::cluster::{
     snapshot, start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
-use crate::jobs::{advise, deploy, plan, rollback, run, runs, scale, source, stop, topic};
+use crate::jobs::{advise, deploy, noun, plan, rollback, run, runs, scale, source, stop, topic};
 use crate::migration::{migrate, zk};
 use crate::observe::{
     alert, cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status,
@@ -72,58 +72,22 @@ pub(super) struct Globals {
     /// Accept stale data: from whichever server answers, even without a leader
     #[arg(long, global = true)]
     pub(super) stale: bool,
+
+    /// Whether the verb `put` was spelled `create`.
+    #[arg(skip)]
+    pub(super) only_new: bool,
 }
 
 /// The commands of `orch --help`, grouped by purpose.
-pub(super) const GROUPS: &[(&str, &[&str])] = &[
-    ("Run jobs", &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback"]),
-    (
-        "See and reach what runs",
-        &[
-            "status",
-            "ps",
-            "logs",
-            "top",
-            "endpoints",
-            "events",
-            "alert",
-            "history",
-            "exec",
-            "cp",
-            "volume",
-            "port-forward",
-        ],
-    ),
-    ("Run a cluster", &["dev", "setup", "server", "agent", "proxy", "node", "backup"]),
-    (
-        "Share a cluster, control access",
-        &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
-    ),
-    ("Move to orch", &["migrate", "zk"]),
-];
-
-/// Commands that `orch --help` lists without a description.
-pub(super) const OTHERS: &[&str] = &[
-    "advise",
-    "bench",
-    "ca",
-    "can",
-    "certificate",
-    "completion",
-    "config",
-    "graph",
-    "help",
-    "inspect",
-    "issuer",
-    "logout",
-    "network",
-    "pool",
-    "rebalance",
-    "snapshot",
-    "source",
-    "topic",
-    "version",
-    "whoami",
+pub(super) const GROUPS: &[(&str, &str)] = &[
+    ("Run jobs", "run plan jobs scale stop start restart deploy rollback var secret volume"),
+    ("Automate", "runs source topic"),
+    ("See what runs", "status ps logs top endpoints events alert history inspect graph advise"),
+    ("Reach what runs", "exec cp port-forward proxy certificate network"),
+    ("Run a cluster", "dev setup server agent config node pool rebalance backup snapshot ca"),
+    ("Control access", "project policy token role issuer login logout context whoami can audit"),
+    ("Move to orch", "migrate zk"),
+    ("This program", "help version completion bench"),
 ];
 
 #[derive(Debug, Subcommand)]
@@ -132,11 +96,14 @@ enum Command {
     Run(run::RunArgs),
     /// Show what a job file would change: fields, placements, stops
     Plan(plan::PlanArgs),
+    /// List jobs
+    #[command(alias = "job")]
+    Jobs(noun::JobsArgs),
     /// List replicas with their node, state and health
     Ps(ps::PsArgs),
     /// Show how a job is doing and why it is not running; or list all jobs
     Status(status::StatusArgs),
-    /// Print the output of a job's replicas
+    /// Print the logs of a job's replicas
     Logs(logs::LogsArgs),
     /// Run a command in a replica
     Exec(exec::ExecArgs),
@@ -148,11 +115,15 @@ enum Command {
     Top(top::TopArgs),
     /// Stop jobs
     Stop(stop::StopArgs),
+    /// Start a stopped job again
+    #[command(after_help = "Example:
+  orch start web    a job that runs already is left as it is")]
+    Start(rollback::RestartArgs),
     /// Change the number of replicas of services
     Scale(scale::ScaleArgs),
     /// Manage deployments: list, promote, pause, resume, abort
     Deploy(deploy::DeployArgs),
-    /// Run what a Git repository describes: put, diff, sync, roll back
+    /// Deploy from a Git repository (GitOps): put, diff, sync, roll back
     Source(source::SourceArgs),
     /// Send messages between projects: create, grant, publish, consume
     Topic(topic::TopicArgs),
@@ -202,7 +173,7 @@ enum Command {
     Var(variable::VarArgs),
     /// Manage secrets: values that only the tasks which take them see
     Secret(secret::SecretArgs),
-    /// List, save, restore and remove volumes
+    /// List, move, save, restore and remove the volumes that jobs have created
     Volume(volume::VolumeArgs),
     /// Manage projects: quotas, members, nodes, usage
     Project(Box<project::ProjectArgs>),
@@ -222,13 +193,13 @@ enum Command {
     Whoami(permission::WhoamiArgs),
     /// Ask whether you may do something
     Can(permission::CanArgs),
-    /// Manage the authority that signs the cluster's certificates
+    /// Manage the CA that signs the cluster's certificates
     Ca(authority::CaArgs),
-    /// Manage the certificates of services, which proxies show to clients
+    /// Manage the TLS certificates of services
     Certificate(certificate::CertificateArgs),
     /// Manage contexts: clusters with their address, authority and token
     Context(contexts::ContextArgs),
-    /// Migrate jobs from Marathon
+    /// Migrate jobs from Marathon, Chronos or a crontab; survey a Mesos site
     Migrate(migrate::MigrateArgs),
     /// Manage znodes; import or migrate a ZooKeeper ensemble
     Zk(Box<zk::ZkArgs>),
@@ -248,7 +219,7 @@ enum Command {
 
 /// All commands, as they are parsed.
 pub fn command() -> clap::Command {
-    let command = Cli::command();
+    let command = verbs::with_synonyms(Cli::command());
     let overview = help::overview(&command);
     command.override_help(overview)
 }
@@ -267,15 +238,21 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
     let joined = since::joined(args);
     let args = joined.as_deref().unwrap_or(args);
     let parsed = settings::matches(&command, args).and_then(|matches| {
-        target::record_source(&matches);
+        target::record_source(&command, &matches);
         Ok(Cli::from_arg_matches(&matches)?)
     });
-    let cli = match parsed {
+    let mut cli = match parsed {
         Ok(cli) => cli,
         Err(ConfigFileError::Flags(mut error)) => {
             let verb = args.get(1).and_then(|verb| verb.to_str());
             if verb.is_none_or(|verb| !TAKES_TEXT.contains(&verb)) {
                 without_dashes(&mut error);
+            }
+            // The nearest spelling is another action, such as restore for create.
+            if let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand)
+                && verbs::SYNONYMS.concat().contains(&verb.as_str())
+            {
+                error.remove(ContextKind::SuggestedSubcommand);
             }
             // Help and the version go to stdout, errors to stderr. A closed pipe is ignored.
             let _ = error.print();
@@ -283,6 +260,7 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
         }
         Err(error) => return ExitCode::from(output::failure(&error.into()).0),
     };
+    cli.globals.only_new = verbs::says_create(args);
     let exit = match dispatch(cli, backends) {
         Ok(exit) => exit,
         Err(failure) => output::failure(&failure),
@@ -331,7 +309,16 @@ fn dispatch(cli: Cli, backends: &Backends) -> Outcome {
         }
         Command::Login(args) => in_runtime(login::login(args, &globals)),
         Command::Logout => in_runtime(login::logout(&globals)),
-        other => in_runtime(run_client_command(other, Context::new(&globals)?, backends)),
+        other => {
+            let context = Context::new(&globals)?;
+            in_runtime(async {
+                own_projects::select(&context).await;
+                match Box::pin(run_client_command(other, context.clone(), backends)).await {
+                    Err(failure) => Err(own_projects::with_other_jobs(failure, &context).await),
+                    done => done,
+                }
+            })
+        }
     }
 }
 
@@ -357,6 +344,8 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
     match command {
         Command::Run(args) => run::run(args, &context).await,
         Command::Plan(args) => plan::run(args, &context).await,
+        Command::Jobs(args) => noun::run(args, &context).await,
+        Command::Start(args) => rollback::start(args, &context).await,
         Command::Ps(args) => ps::run(args, &context).await,
         Command::Status(args) => status::run(args, &context).await,
         Command::Logs(args) => logs::run(args, &context).await,

@@ -55,7 +55,9 @@ pub(super) fn print(args: &CompletionArgs) -> Outcome {
 
 /// Handles a shell's completion request; false if this invocation is not one.
 pub(super) fn try_complete(args: &[OsString]) -> bool {
-    let command = || with_names(Cli::command(), &Arc::new(CompletionLine::of(args)));
+    let command = || {
+        with_names(crate::verbs::with_synonyms(Cli::command()), &Arc::new(CompletionLine::of(args)))
+    };
     let dir = std::env::current_dir().ok();
     // After an error the shell gets nothing, rather than a message in the middle of a line.
     CompleteEnv::with_factory(command)

@@ -16,6 +16,8 @@ pub(super) struct Context {
     pub(super) output: Output,
     pub(super) consistency: ConsistencyChoice,
     pub(super) clock: SharedClock,
+    /// Whether `put` refuses what exists.
+    pub(super) only_new: bool,
 }
 
 impl Context {
@@ -35,13 +37,17 @@ impl Context {
     /// The same settings for another cluster.
     pub(super) fn with(login: ClusterConnection, globals: &Globals) -> Result<Self, Failure> {
         let clock = SystemClock::shared();
-        let consistency =
-            if globals.stale { ConsistencyChoice::Stale } else { ConsistencyChoice::Linearizable };
+        let consistency = if globals.stale && !globals.only_new {
+            ConsistencyChoice::Stale
+        } else {
+            ConsistencyChoice::Linearizable
+        };
         Ok(Self {
             client: ApiClient::new(login, clock.clone())?,
             output: Output::new(globals.output, SystemClock.now()),
             consistency,
             clock,
+            only_new: globals.only_new,
         })
     }
 }

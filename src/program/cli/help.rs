@@ -8,7 +8,7 @@ use std::process::{Command as Process, Stdio};
 use clap::{Args, Command};
 use serde::Serialize;
 
-use super::command::{GROUPS, OTHERS};
+use super::command::GROUPS;
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::Output;
@@ -41,24 +41,20 @@ pub(super) fn overview(command: &Command) -> String {
     );
     for (group, verbs) in GROUPS {
         let _ = write!(text, "\n{group}:\n");
-        for verb in verbs.iter().filter_map(|verb| command.find_subcommand(verb)) {
+        for verb in verbs.split(' ').filter_map(|verb| command.find_subcommand(verb)) {
             let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
             let _ = writeln!(text, "  {:<13} {about}", verb.get_name());
         }
     }
-    let _ = write!(
-        text,
-        "\n{}\n\
-         Everywhere: --addr URL,… (or ORCH_ADDR), --context NAME, -o json|yaml|wide, --stale, \
-         --version\n",
-        textwrap::fill(&format!("Also: {}", OTHERS.join(", ")), usize::from(COLUMNS_MAX))
-    );
-    text
+    text + "\nNouns take ls or list; rm, remove or delete; put, or create for what must be new.\n\
+            Everywhere: --addr URL,… (or ORCH_ADDR), --context NAME, -o json|yaml|wide, --stale, \
+            --version\n"
 }
 
 /// A page in the list of pages.
 #[derive(Debug, Serialize)]
 struct PageSummary {
+    part: &'static str,
     page: &'static str,
     title: &'static str,
     summary: &'static str,
@@ -118,17 +114,29 @@ pub(super) fn run(args: &HelpArgs, command: Command, context: &Context) -> Outco
 fn list(output: &Output) -> Outcome {
     let entries: Vec<PageSummary> = PAGES
         .iter()
-        .map(|page| PageSummary { page: page.name, title: page.title(), summary: page.summary() })
+        .map(|page| PageSummary {
+            part: page.part,
+            page: page.name,
+            title: page.title(),
+            summary: page.summary(),
+        })
         .collect();
     if !output.is_text() {
         output.rows(&entries, &[], "", |_| Vec::new())?;
         return Ok(Exit::DONE);
     }
-    let mut rows = vec![vec!["page".to_owned(), "answers".to_owned()]];
-    rows.extend(entries.iter().map(|row| vec![row.page.to_owned(), row.summary.to_owned()]));
-    output.text(&markdown::table(rows, columns()))?;
+    let (width, indent) = (columns().map_or(usize::MAX, usize::from), " ".repeat(22));
+    for part in entries.chunk_by(|one, next| one.part == next.part) {
+        let mut text = format!("{}:\n", part[0].part);
+        for row in part {
+            let line = format!("  {:<19} {}", row.page, row.summary);
+            let options = textwrap::Options::new(width).subsequent_indent(&indent);
+            let _ = writeln!(text, "{}", textwrap::fill(&line, options));
+        }
+        output.text(&(text + "\n"))?;
+    }
     output.text(
-        "\norch help PAGE      read a page\n\
+        "orch help PAGE      read a page\n\
          orch help COMMAND   options and examples of a command\n\
          orch help WORD      pages and commands that mention a word\n\
          orch --help         list the commands",
@@ -226,13 +234,12 @@ mod tests {
     use crate::command::command;
 
     #[test]
-    fn the_overview_has_every_verb_on_one_screen() {
+    fn the_overview_has_a_line_for_every_command() {
         let command = command();
         let text = overview(&command);
-        assert!(text.lines().count() <= 60, "{} lines:\n{text}", text.lines().count());
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
-        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, verbs)| *verbs).copied().collect();
-        grouped.extend(OTHERS);
+        let mut grouped: Vec<&str> =
+            GROUPS.iter().flat_map(|(_, verbs)| verbs.split(' ')).collect();
         grouped.sort_unstable();
         let mut verbs: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
         verbs.sort_unstable();

@@ -34,8 +34,10 @@ mod jobs;
 mod migration;
 mod observe;
 mod output;
+mod own_projects;
 mod since;
 mod target;
+mod verbs;
 mod version;
 
 pub use backends::Backends;

@@ -12,27 +12,47 @@ use crate::model::name::{JobId, JobName, ProjectName};
 /// `--project`, for commands on jobs, variables and other items of a project.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct ProjectFlag {
-    /// The project [default: the context's, or else default; for lists: all projects]
+    /// The project [default: the context's or the token's, or else default; for lists: all projects]
     #[arg(long, short, env = "ORCH_PROJECT", value_name = "PROJECT")]
     pub(super) project: Option<ProjectName>,
 }
 
-/// The project of the selected context, for commands without `--project` and `ORCH_PROJECT`.
+/// The project of the context or the token, for commands without `--project` and `ORCH_PROJECT`.
 static PROJECT: OnceLock<ProjectName> = OnceLock::new();
 
-/// Whether `--project` is on the command line, not only in the environment.
-static IS_EXPLICIT: OnceLock<bool> = OnceLock::new();
+/// The same, if the caller has no other project.
+static ONLY_PROJECT: OnceLock<ProjectName> = OnceLock::new();
+
+/// Where the value of `--project` comes from; not set for a command without that flag.
+static SOURCE: OnceLock<Option<ValueSource>> = OnceLock::new();
 
 /// Records where the project comes from, once for the whole process.
-pub(super) fn record_source(matches: &clap::ArgMatches) {
-    let mut matches = matches;
-    while let Some((_, verb)) = matches.subcommand() {
-        matches = verb;
+pub(super) fn record_source(mut command: &clap::Command, mut matches: &clap::ArgMatches) {
+    while let Some((name, flags)) = matches.subcommand()
+        && let Some(verb) = command.find_subcommand(name)
+    {
+        (command, matches) = (verb, flags);
     }
-    let has_flag = matches!(matches.try_contains_id("project"), Ok(true));
-    let asked = has_flag && matches.value_source("project") == Some(ValueSource::CommandLine);
-    // Fails only if it is set already.
-    let _ = IS_EXPLICIT.set(asked);
+    if command.get_arguments().any(|flag| flag.get_id() == "project") {
+        SOURCE.get_or_init(|| matches.value_source("project"));
+    }
+}
+
+/// Whether the command takes a project, and neither flag, variable nor context names one.
+pub(super) fn lacks_project() -> bool {
+    SOURCE.get() == Some(&None) && PROJECT.get().is_none()
+}
+
+/// Sets the caller's project, once for the whole process.
+pub(super) fn set_own_project(project: ProjectName, is_only: bool) {
+    if is_only {
+        ONLY_PROJECT.get_or_init(|| project.clone());
+    }
+    set_project(project);
+}
+
+pub(super) fn only_project() -> Option<ProjectName> {
+    ONLY_PROJECT.get().cloned()
 }
 
 /// Sets the selected context's project, once for the whole process.
@@ -49,7 +69,7 @@ impl ProjectFlag {
 
     /// The project of the flag alone.
     pub(super) fn explicit(&self) -> Option<&ProjectName> {
-        self.project.as_ref().filter(|_| IS_EXPLICIT.get() == Some(&true))
+        self.project.as_ref().filter(|_| SOURCE.get() == Some(&Some(ValueSource::CommandLine)))
     }
 
     pub(super) fn name(&self) -> Option<String> {

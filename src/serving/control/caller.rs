@@ -316,10 +316,11 @@ impl Caller {
         let elsewhere = project.filter(|project| {
             token.holder.is_some() || token.project.as_ref().is_some_and(|own| own != *project)
         });
-        let (mut place, flag) = match elsewhere {
-            Some(project) => (format!(" in project {project}"), format!(" --project {project}")),
-            None => Default::default(),
-        };
+        let mut place =
+            elsewhere.map(|project| format!(" in project {project}")).unwrap_or_default();
+        // Without it, the advice would grant the permission in all projects.
+        let flag = project.filter(|_| permission.is_in_project());
+        let flag = flag.map(|project| format!(" --project {project}")).unwrap_or_default();
         if self.may_some(permission, project) {
             let name = name.map_or("all names", |name| &name[..name.floor_char_boundary(200)]);
             place = format!(" for {name}{place}");
@@ -334,9 +335,12 @@ impl Caller {
         let who = describe_token(token);
         let mut detail = format!("{who} lacks {permission}{place}; an administrator can {remedy}");
         // That is the project of requests that name none.
-        let is_unnamed = elsewhere.is_some_and(|project| *project == ProjectName::default());
-        if let Some(own) = token.project.as_ref().filter(|_| is_unnamed) {
-            detail.push_str(&format!("; or name the token's own project: --project {own}"));
+        if project == Some(&ProjectName::default()) {
+            let mut own = self.own_projects(permission);
+            own.retain(|one| self.may_on(permission, Some(one), name));
+            if let Some(own) = self.default_project(&own).or(own.first()) {
+                detail.push_str(&format!("; or name the token's own project: --project {own}"));
+            }
         }
         Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail))
     }
@@ -416,7 +420,7 @@ mod tests {
         assert_eq!(
             refused.unwrap_err().detail,
             "token ci (role developer, project shop) lacks exec:job; an administrator can create \
-             one with: orch token create NAME --allow exec:job"
+             one with: orch token create NAME --project shop --allow exec:job"
         );
         let other = "other".parse().unwrap();
         let refused = caller(Some("admin"), Some("shop"), "").needs(exec, Some(&other));

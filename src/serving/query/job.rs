@@ -371,7 +371,7 @@ fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
     let name = id.relative_to(&job.spec().project);
     let message = match blocker {
         Blocker::Missing => format!("there is no job {name}; submit it with: orch run FILE"),
-        Blocker::Stopped => format!("{name} is stopped; start it with: orch restart {id}"),
+        Blocker::Stopped => format!("{name} is stopped; start it with: orch start {id}"),
         Blocker::ScaledToZero => {
             format!("{name} has no replicas; start one with: orch scale {id}=1")
         }
@@ -607,6 +607,15 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     warnings.extend(placement_warnings(state, spec));
     warnings.extend(state.inactive_block(&spec.project).map(|why| why.to_string()));
     warnings.extend(above_quota(state, spec));
+    // The runs of a gang talk to each other.
+    if matches!(spec.kind, JobKind::Batch { .. })
+        && !is_filled
+        && !spec.placement.gang
+        && spec.tasks.iter().any(|task| !task.ports.is_empty())
+    {
+        let what = "has ports, but is a batch job, which runs until it exits";
+        warnings.push(format!("job {} {what}; for a service, add replicas: 1", spec.id()));
+    }
     if spec.is_compose() && state.format() < crate::state::format::THIRD {
         let what = "new images under the same name, their checks, and restart under depends_on";
         warnings.push(format!("{what} have no effect until all servers are upgraded"));

@@ -58,6 +58,6 @@ fn they_wait_for_a_slow_start_an_update_and_a_reboot() {
 
     cluster.orch(&["stop", "web", "db"]).ok();
     let restart = cluster.orch(&["restart", "web", "--timeout", "100s"]);
-    restart.code(1).says(&["db is stopped; start it with: orch restart db"]);
+    restart.code(1).says(&["db is stopped; start it with: orch start db"]);
     cluster.orch(&["restart", "db"]).ok().says(&["web version 3 is up"]);
 }

@@ -80,7 +80,7 @@ fn as_root(cluster: &Cluster, arguments: &[&str]) -> Output {
 }
 
 /// The command line on another host: with its address, a copy of `ca.pem` and a token.
-fn from_afar(cluster: &Cluster, token: &str, arguments: &[&str]) -> Output {
+pub(super) fn from_afar(cluster: &Cluster, token: &str, arguments: &[&str]) -> Output {
     let (authorities, _) = cluster.login("s1").unwrap();
     let address = format!("https://{}", cluster.api_address("s1"));
     let authorities = authorities.display().to_string();

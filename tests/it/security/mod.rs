@@ -22,6 +22,7 @@ mod secrets;
 mod teams;
 mod tokens;
 mod topics;
+mod verbs;
 mod web;
 
 use serde_json::Value;

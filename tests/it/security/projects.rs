@@ -75,7 +75,7 @@ fn a_token_of_a_project_reaches_nothing_else() {
     forbidden(
         &shop.get(&format!("/v1/allocations/{}/exec?command=id", ids.0)),
         "token ci (role developer, project shop) lacks exec:job; an administrator can create one \
-         with: orch token create NAME --allow exec:job",
+         with: orch token create NAME --project shop --allow exec:job",
     );
 
     // The body counts, not only the parameter; nothing of it is submitted.

@@ -17,6 +17,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::ProjectName;
 use crate::output::Cell;
 use crate::output::format::or_dash;
+use crate::verbs::check_new;
 use crate::view::access::Whoami;
 
 /// Verbs of `orch context`.
@@ -41,6 +42,7 @@ enum ContextVerb {
   ssh s1 sudo cat /var/lib/orch/server/admin.token |
     orch context add prod --addr https://s1:7400 --cacert ca.pem --token-file -
 The first context is selected at once. An existing one of the same name is replaced.")]
+    #[command(visible_alias = "put")]
     Add(AddArgs),
     /// Use a context for all commands
     Use {
@@ -70,7 +72,7 @@ struct AddArgs {
     /// File with the secret of an API token; - is standard input [default: ORCH_TOKEN]
     #[arg(long, value_name = "FILE|-")]
     token_file: Option<PathBuf>,
-    /// The project for commands without --project
+    /// The project for commands without --project [default: the token's]
     #[arg(long, short, value_name = "PROJECT")]
     project: Option<ProjectName>,
 }
@@ -177,6 +179,7 @@ async fn add(
     let who: Whoami = context.client.json(ApiCall::get(["whoami"])).await?;
     let name = args.name;
     let replaced = file.contexts.insert(name.clone(), saved).is_some();
+    check_new(format!("context {name}"), async { Ok(replaced) }, &context).await?;
     let selected = file.selected.get_or_insert_with(|| name.clone()) == &name;
     file.write(path)?;
     let added = json!({ "name": name, "selected": selected, "whoami": who });

@@ -16,6 +16,7 @@ use crate::model::name::IssuerName;
 use crate::model::time::Millis;
 use crate::output::format::{age, or_dash};
 use crate::output::{Cell, note};
+use crate::verbs::check_new;
 use crate::view::Page;
 use crate::view::role::{IssuerRow, IssuerSettings};
 
@@ -139,6 +140,11 @@ async fn put(args: PutArgs, context: &Context) -> Result<(), Failure> {
         return Err(Failure::usage("--require names a claim twice").hint("one pattern for each"));
     }
     let name = args.name;
+    let exists = async {
+        let all: Page<IssuerRow> = context.client.json(ApiCall::get(["issuers"])).await?;
+        Ok(all.items.iter().any(|row| row.name == name.as_str()))
+    };
+    check_new(format!("issuer {name}"), exists, context).await?;
     let call = ApiCall::new(Method::PUT, ["issuers", name.as_str()]).json(&settings)?;
     let row: IssuerRow = context.client.json(call).await?;
     context.output.value(&row, || format!("{name} written, for {}", purposes(&row.settings)))?;

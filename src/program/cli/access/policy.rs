@@ -15,6 +15,7 @@ use crate::model::name::{PolicyName, ProjectName};
 use crate::output::format::{count, job_name, or_dash};
 use crate::output::note;
 use crate::target::ProjectFlag;
+use crate::verbs::check_new;
 use crate::view::Page;
 use crate::view::policy::{PolicyQuery, PolicyRow, PolicyTest};
 use crate::view::query::ProjectRead;
@@ -75,7 +76,7 @@ impl PolicyProjectFlag {
 
 impl PolicyFile {
     /// The request with the file, which is checked here first.
-    fn call(&self, route: &str) -> Result<ApiCall, Failure> {
+    async fn call(&self, route: &str, context: &Context) -> Result<ApiCall, Failure> {
         let stdin = self.file == Path::new("-");
         let name = if stdin { "stdin".to_owned() } else { self.file.display().to_string() };
         let text = text_of(&self.file, stdin, &name)?;
@@ -90,6 +91,20 @@ impl PolicyFile {
             let what = format!("{name}: project: {other} conflicts with --project {flag}");
             return Err(Failure::usage(what).hint("remove one of the two"));
         }
+        for policy in &policies {
+            let project = policy.project.as_ref().map(ToString::to_string);
+            let exists = async {
+                let query =
+                    ProjectRead { project: project.clone(), consistency: context.consistency };
+                let all: Page<PolicyRow> =
+                    context.client.json(ApiCall::get(["policies"]).query(&query)).await?;
+                Ok(all
+                    .items
+                    .iter()
+                    .any(|row| row.policy == policy.name.as_str() && row.project == project))
+            };
+            check_new(format!("policy {}", policy.name), exists, context).await?;
+        }
         Ok(ApiCall::new(Method::POST, [route])
             .query(&self.whose.query())
             .body(text, format.content_type()))
@@ -100,7 +115,8 @@ pub(crate) async fn run(args: PolicyArgs, context: &Context) -> Outcome {
     let (client, output) = (&context.client, &context.output);
     match args.verb {
         PolicyVerb::Put(file) => {
-            let Page::<PolicyRow> { items, .. } = client.json(file.call("policies")?).await?;
+            let Page::<PolicyRow> { items, .. } =
+                client.json(file.call("policies", context).await?).await?;
             let line = |row: &PolicyRow| match &row.project {
                 Some(project) => format!("policy {} holds for project {project}", row.policy),
                 None => format!("policy {} holds for all projects", row.policy),
@@ -140,7 +156,8 @@ pub(crate) async fn run(args: PolicyArgs, context: &Context) -> Outcome {
 }
 
 async fn test(file: &PolicyFile, context: &Context) -> Outcome {
-    let test: PolicyTest = context.client.json(file.call("policy-tests")?.without_key()).await?;
+    let test: PolicyTest =
+        context.client.json(file.call("policy-tests", context).await?.without_key()).await?;
     let all = format!(
         "{} with {}",
         count(test.jobs, "job", "jobs"),

@@ -20,6 +20,7 @@ use crate::model::name::ProjectName;
 use crate::output::format::count;
 use crate::output::{note, warn};
 use crate::since::Since;
+use crate::verbs::is_found;
 use crate::view::project::{
     DeleteProject, PauseProject, ProjectRequest, ProjectRow, ProjectStatus, ProjectUsage,
     ProjectUsageQuery,
@@ -69,6 +70,13 @@ enum ProjectVerb {
         #[command(flatten)]
         settings: SettingsFlags,
     },
+    /// Create a project, or change the settings that are named
+    Put {
+        #[command(flatten)]
+        named: ProjectNameArg,
+        #[command(flatten)]
+        settings: SettingsFlags,
+    },
     /// List projects with what they reserve
     Ls,
     /// Show a project's settings, quota and names, and which jobs wait and why
@@ -98,7 +106,6 @@ enum ProjectVerb {
     /// Stop a project's jobs, and make it read-only
     Complete(ProjectNameArg),
     /// Delete a project
-    #[command(alias = "rm")]
     Delete {
         #[command(flatten)]
         named: ProjectNameArg,
@@ -164,6 +171,16 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
                      not copied, see: orch secret ls -p {like}"
                 ));
             }
+        }
+        ProjectVerb::Put { named: ProjectNameArg { name }, settings } => {
+            let (path, ask) = (["projects", name.as_str()], settings.request());
+            let call = if is_found(ApiCall::get(path), context).await? {
+                ApiCall::new(Method::PATCH, path).json(&ask)?
+            } else {
+                ApiCall::new(Method::POST, ["projects"])
+                    .json(&ProjectRequest { name: Some(name.to_string()), ..ask })?
+            };
+            changed(&client.json(call).await?, context, format!("project {name} written"))?;
         }
         ProjectVerb::Ls => {
             let query = List { consistency: context.consistency, ..List::default() };

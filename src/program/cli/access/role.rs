@@ -11,6 +11,7 @@ use crate::model::name::{ProjectName, RoleName};
 use crate::model::role::{RoleRule, Subject};
 use crate::output::Cell;
 use crate::output::format::or_dash;
+use crate::verbs::check_new;
 use crate::view::Page;
 use crate::view::role::{BindingRow, RoleRequest, RoleRow};
 
@@ -71,6 +72,11 @@ pub(crate) async fn run(args: RoleArgs, context: &Context) -> Outcome {
     let output = &context.output;
     match args.verb {
         RoleVerb::Put { role, rules } => {
+            let exists = async {
+                let all: Page<RoleRow> = context.client.json(ApiCall::get(["roles"])).await?;
+                Ok(all.items.iter().any(|row| row.name == role.as_str()))
+            };
+            check_new(format!("role {role}"), exists, context).await?;
             let request = RoleRequest { rules: rules.iter().map(RoleRule::to_string).collect() };
             let call = ApiCall::new(Method::PUT, ["roles", role.as_str()]).json(&request)?;
             context.client.send(call).await?;

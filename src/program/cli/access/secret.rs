@@ -21,6 +21,7 @@ use crate::model::secret::{SecretId, SecretName};
 use crate::output::format::{age, count, job_name, or_dash};
 use crate::output::{Cell, error_bytes, note};
 use crate::target::ProjectFlag;
+use crate::verbs::{check_new, is_found};
 use crate::view::Page;
 use crate::view::secret::{
     ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
@@ -102,7 +103,11 @@ pub(crate) async fn run(args: SecretArgs, context: &Context) -> Outcome {
     match args.verb {
         SecretVerb::Put { secret, file } => {
             let id = secret.id();
-            let written = put(&id, value(file.as_deref(), &id)?, context).await?;
+            let read = ApiCall::get(["secrets", id.name.as_str(), "versions"])
+                .parameter("project", id.project.as_str());
+            let value = value(file.as_deref(), &id)?;
+            check_new(format!("secret {id}"), is_found(read, context), context).await?;
+            let written = put(&id, value, context).await?;
             output.value(&written, || describe_write(&id, &written))?;
         }
         SecretVerb::Get { secret, version } => get(&secret.id(), version, context).await?,

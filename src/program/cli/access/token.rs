@@ -45,6 +45,7 @@ for example write:variable. For a custom role, first: orch role bind ROLE token:
     /// List API tokens and logins
     Ls,
     /// End an API token at once
+    #[command(visible_alias = "rm")]
     Revoke {
         /// The token
         #[arg(value_name = "TOKEN")]

@@ -51,6 +51,7 @@ enum VarVerb {
         layer: LayerFlags,
     },
     /// Write a variable
+    #[command(alias = "set")]
     Put {
         /// The variable, for example db/host
         #[arg(value_name = "PATH")]
@@ -163,6 +164,7 @@ pub(crate) async fn run(args: VarArgs, context: &Context) -> Outcome {
     match args.verb {
         VarVerb::Get { path, layer } => get(&path, &layer, context).await?,
         VarVerb::Put { path, value, if_index, json, lock, unlock, layer } => {
+            let if_index = if context.only_new { Some(0) } else { if_index };
             let lock = (lock || unlock).then_some(lock);
             let query = WriteVariable { if_index, json, lock, ..write_query(&layer, context)? };
             put(&path, &value, &query, context).await?;

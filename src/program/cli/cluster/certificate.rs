@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use reqwest::Method;
 
+use crate::auth::host_certs::HostKeyPair;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -12,6 +13,7 @@ use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::model::expose::HostPattern;
 use crate::output::format::{age, or_dash, printable, until};
 use crate::output::{Cell, note};
+use crate::verbs::check_new;
 use crate::view::Page;
 use crate::view::proxy::{CertificateRow, RetriedOrders, RetryOrders};
 use crate::view::query::Read;
@@ -36,6 +38,7 @@ pub(crate) struct CertificateArgs {
 #[derive(Debug, Subcommand)]
 enum CertificateVerb {
     /// Add a certificate with its chain and private key, or replace the one with the same first host name
+    #[command(visible_alias = "put")]
     Add {
         /// PEM files, which together have the certificate, its chain and its key
         #[arg(value_name = "FILE", required = true)]
@@ -96,6 +99,17 @@ pub(crate) async fn run(args: CertificateArgs, context: &Context) -> Outcome {
                 }
             }
             let before = list(context).await?;
+            // The server says what is wrong with a file.
+            if let Some(host) = HostKeyPair::read(&pem)
+                .ok()
+                .and_then(|pair| pair.hosts.first().map(ToString::to_string))
+            {
+                let exists = before
+                    .iter()
+                    .any(|old| old.valid_until.is_some() && old.hosts.first() == Some(&host));
+                check_new(format!("a certificate for {host}"), async { Ok(exists) }, context)
+                    .await?;
+            }
             let call =
                 ApiCall::new(Method::POST, ["certificates"]).body(pem, "application/x-pem-file");
             let row: CertificateRow = context.client.json(call).await?;

@@ -14,6 +14,7 @@ use crate::model::time::Millis;
 use crate::observe::notifications::{exact, read_credential};
 use crate::output::Cell;
 use crate::output::format::{or_dash, printable};
+use crate::verbs::{check_new, is_found};
 use crate::view::Page;
 use crate::view::pool::{PoolRow, PutPool};
 use crate::view::query::Read;
@@ -120,6 +121,8 @@ pub(crate) async fn run(args: PoolArgs, context: &Context) -> Outcome {
     let (client, output) = (&context.client, &context.output);
     match args.verb {
         PoolVerb::Put(args) => {
+            let read = ApiCall::get(["pools", args.pool.as_str()]);
+            check_new(format!("pool {}", args.pool), is_found(read, context), context).await?;
             let call = ApiCall::new(Method::PUT, ["pools", args.pool.as_str()]);
             let row: PoolRow = client.json(call.json(&request(*args)?)?).await?;
             let name = &row.name;

@@ -32,6 +32,7 @@ pub(crate) struct ProxyArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProxyVerb {
     /// Show proxies with what they pass on, and ports that could not be opened
+    #[command(visible_alias = "ls")]
     Status,
     /// Remove a proxy that is gone, so that autoscaling and checks no longer wait for it
     Rm {

@@ -4,6 +4,7 @@ pub(crate) mod advise;
 pub(crate) mod compose;
 pub(crate) mod deploy;
 pub(crate) mod job_file;
+pub(crate) mod noun;
 pub(crate) mod plan;
 pub(crate) mod progress;
 pub(crate) mod rollback;

@@ -29,6 +29,9 @@ pub(crate) struct PlanArgs {
     /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// The same as FILE; repeat for more
+    #[arg(long, short, value_name = "FILE", conflicts_with = "files")]
+    file: Vec<PathBuf>,
     #[command(flatten)]
     project: ProjectFlag,
     #[command(flatten)]
@@ -39,7 +42,8 @@ pub(crate) struct PlanArgs {
 }
 
 pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
-    let JobFiles { files, application } = read_all(&args.files, &args.project, &args.compose)?;
+    let paths = if args.file.is_empty() { &args.files } else { &args.file };
+    let JobFiles { files, application } = read_all(paths, &args.project, &args.compose)?;
     if let Some(application) = &application {
         print_project(application);
         preview(application, context).await?;

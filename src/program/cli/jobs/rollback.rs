@@ -1,4 +1,4 @@
-//! `orch rollback` and `orch restart`: new versions of a job without a new job file.
+//! `orch rollback`, `restart` and `start`: new versions of a job without a new job file.
 
 use clap::Args;
 use reqwest::Method;
@@ -7,13 +7,14 @@ use super::progress::{self, WaitTarget};
 use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
 use crate::context::Context;
-use crate::failure::{Exit, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::JobId;
 use crate::model::time::Millis;
+use crate::observe::status::fetch;
 use crate::output::format::job_name;
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::deployment::RollbackRequest;
-use crate::view::job::JobChanged;
+use crate::view::job::{JobChanged, JobRow};
 use crate::view::query::ProjectWrite;
 
 /// Flags of `orch rollback`.
@@ -76,13 +77,38 @@ pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
     follow(id, changed, &back, args.wait, context).await
 }
 
+/// Only waits for a service that is not stopped.
+pub(crate) async fn start(args: RestartArgs, context: &Context) -> Outcome {
+    let id = args.job.id(&args.project)?;
+    let JobRow { project, job, version, state, r#type, .. } = fetch(&id, context).await?.row;
+    let remedy = match (state.as_str(), r#type.as_str()) {
+        ("stopped" | "stopping", _) => return replace(args, "is starting", context).await,
+        (_, "workflow") => "runs start",
+        ("complete" | "failed", _) => "restart",
+        _ => {
+            let same = JobChanged { project, job, version, changed: false, warnings: Vec::new() };
+            if args.wait.detach {
+                context.output.value(&same, || format!("{id} is {state} already"))?;
+                return Ok(Exit::DONE);
+            }
+            return wait(id, &same, args.wait.timeout, context).await;
+        }
+    };
+    let failure = Failure::new(Exit::REFUSED, format!("job {id} is not stopped, but {state}"));
+    Err(failure.hint(format!("orch {remedy} {id}")))
+}
+
 pub(crate) async fn restart(args: RestartArgs, context: &Context) -> Outcome {
+    replace(args, "is restarting", context).await
+}
+
+async fn replace(args: RestartArgs, what: &str, context: &Context) -> Outcome {
     let id = args.job.id(&args.project)?;
     let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "restart"])
         .query(&ProjectWrite { project: Some(id.project.to_string()) })
         .hint("orch status");
     let changed: JobChanged = context.client.json(call).await?;
-    follow(id, changed, "is restarting", args.wait, context).await
+    follow(id, changed, what, args.wait, context).await
 }
 
 async fn follow(
@@ -103,12 +129,22 @@ async fn follow(
         })?;
         return Ok(Exit::DONE);
     }
-    let mut goals = vec![WaitTarget { needs_existing: true, ..WaitTarget::new(id, version) }];
+    wait(id, &changed, timeout, context).await
+}
+
+async fn wait(
+    id: JobId,
+    changed: &JobChanged,
+    timeout: Option<Millis>,
+    context: &Context,
+) -> Outcome {
+    let mut goals =
+        vec![WaitTarget { needs_existing: true, ..WaitTarget::new(id, changed.version) }];
     progress::add_dependents(&mut goals, context).await?;
     let verdicts = progress::wait(&goals, timeout, context).await?;
     let exit = progress::report(&goals, &verdicts, context)?;
     if !context.output.is_text() {
-        context.output.value(&changed, String::new)?;
+        context.output.value(changed, String::new)?;
     }
     Ok(exit)
 }

@@ -22,10 +22,11 @@ use crate::model::expression::LongNumbers;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
-use crate::observe::status::fetch;
+use crate::observe::status::{exists, fetch};
 use crate::output::format::{job_name, printable};
 use crate::output::{note, warn, yaml};
 use crate::target::ProjectFlag;
+use crate::verbs::check_new;
 use crate::view::job::{SubmitReply, SubmittedJob};
 use crate::view::query::Submit;
 
@@ -48,6 +49,9 @@ pub(crate) struct RunArgs {
     /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// The same as FILE; repeat for more
+    #[arg(long, short, value_name = "FILE", conflicts_with = "files")]
+    file: Vec<PathBuf>,
     #[command(flatten)]
     project: ProjectFlag,
     #[command(flatten)]
@@ -105,13 +109,17 @@ impl SubmitResult {
 
 pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
-    let JobFiles { mut files, application } = read_all(&args.files, &args.project, &compose)?;
+    let paths = if args.file.is_empty() { &args.files } else { &args.file };
+    let JobFiles { mut files, application } = read_all(paths, &args.project, &compose)?;
     if args.dry_run {
         application.iter().for_each(print_differences);
         return print_files(&files, context);
     }
     if let Some(application) = &application {
         print_project(application);
+    }
+    for id in files.iter().flat_map(|file| &file.jobs).map(JobSpec::id) {
+        check_new(format!("job {id}"), exists(&id, context), context).await?;
     }
     let order = topological_ranks(files.iter().flat_map(|file| &file.jobs));
     files

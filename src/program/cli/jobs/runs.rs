@@ -39,7 +39,7 @@ pub(crate) use self::tree::describe;
 #[command(
     args_conflicts_with_subcommands = true,
     after_help = "Examples:
-  orch runs                               runs of all workflows, newest first
+  orch runs ls                            runs of all workflows, newest first
   orch runs release                       those of one
   orch runs --costs --since 30d           what they have spent
   orch runs start release -i tag=1.4      start one, and follow it
@@ -53,6 +53,9 @@ pub(crate) struct RunsArgs {
     /// Only runs of this workflow
     #[arg(value_name = "JOB")]
     job: Option<JobRef>,
+    /// The same, after ls
+    #[arg(value_name = "JOB", hide = true)]
+    listed: Option<JobRef>,
     #[command(flatten)]
     project: ProjectFlag,
     /// Only runs that have not ended
@@ -264,7 +267,29 @@ fn write(id: &JobId) -> ProjectWrite {
 
 const HINT: &str = "orch runs";
 
-pub(crate) async fn run(args: RunsArgs, context: &Context) -> Outcome {
+/// Takes `ls` and `list` for the verb, unless a job has that name.
+async fn without_verb(args: &RunsArgs, context: &Context) -> Result<Option<JobRef>, Failure> {
+    let Some(job) = &args.job else { return Ok(None) };
+    let is_verb =
+        ["ls", "list"].iter().any(|verb| verb.parse::<JobRef>().is_ok_and(|verb| verb == *job));
+    match &args.listed {
+        Some(listed) if is_verb => Ok(Some(listed.clone())),
+        Some(_) => {
+            Err(Failure::usage(format!("orch runs has no verb {}", job.name))
+                .hint("orch runs --help"))
+        }
+        None if is_verb => {
+            match crate::observe::status::exists(&job.id(&args.project)?, context).await {
+                Err(failure) if failure.exit == Exit::REFUSED => Ok(None),
+                exists => Ok(exists?.then(|| job.clone())),
+            }
+        }
+        None => Ok(Some(job.clone())),
+    }
+}
+
+pub(crate) async fn run(mut args: RunsArgs, context: &Context) -> Outcome {
+    args.job = without_verb(&args, context).await?;
     let output = &context.output;
     match args.verb {
         None if args.report.costs => {

@@ -27,7 +27,7 @@ use crate::view::query::{ListJobs, StopJob};
 /// Flags of `orch stop`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch stop web            stop all replicas; start them again with orch restart web
+  orch stop web            stop all replicas; start them again with orch start web
   orch stop web --wait     and wait until they have stopped
   orch stop web --purge    and delete the job with its history
   orch stop --all -p shop  stop all jobs of a project
@@ -48,7 +48,7 @@ pub(crate) struct StopArgs {
     project: ProjectFlag,
     /// Delete the job and its history when its replicas have stopped
     #[arg(long)]
-    purge: bool,
+    pub(super) purge: bool,
     /// Wait until the replicas have stopped
     #[arg(long, short)]
     wait: bool,

@@ -16,6 +16,7 @@ use crate::model::name::ProjectName;
 use crate::model::topic::{TopicError, TopicId, TopicRight};
 use crate::output::format::count;
 use crate::target::ProjectFlag;
+use crate::verbs::is_found;
 use crate::view::query::ProjectWrite;
 use crate::view::topic::{MessageCount, RedriveRequest, TopicGrant, TopicSettings};
 
@@ -41,6 +42,8 @@ enum TopicVerb {
         #[arg(long)]
         work_queue: bool,
     },
+    /// Create a topic, or change the given settings
+    Put(TopicFlags),
     /// Change the given settings of a topic
     Set(TopicFlags),
     /// List own and granted topics
@@ -219,6 +222,12 @@ async fn dispatch(verb: TopicVerb, context: &Context) -> Result<(), Failure> {
                 target.as_owner(Method::PUT, None).json(&settings)?,
                 format!("topic {} is ready", target.topic),
             )
+        }
+        TopicVerb::Put(TopicFlags { target, keep, size, on_full }) => {
+            let exists = is_found(target.as_owner(Method::GET, None), context).await?;
+            let call = target.as_owner(if exists { Method::PATCH } else { Method::PUT }, None);
+            let settings = TopicSettings { keep, size, on_full, retention: None };
+            (call.json(&settings)?, format!("topic {} is ready", target.topic))
         }
         TopicVerb::Set(TopicFlags { target, keep, size, on_full }) => {
             let settings = TopicSettings { keep, size, on_full, retention: None };

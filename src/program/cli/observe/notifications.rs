@@ -29,7 +29,13 @@ pub(crate) enum NotificationCommand {
     /// Send alerts to webhooks, PagerDuty, Slack, mail or an Alertmanager
     Receiver(ReceiverArgs),
     /// Send no notifications of an alert for a time; without a project, in the whole cluster
-    Silence(SilenceArgs),
+    #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+    Silence {
+        #[command(subcommand)]
+        verb: Option<SilenceVerb>,
+        #[command(flatten)]
+        args: Box<SilenceArgs>,
+    },
     /// List silences
     Silences(ProjectFlag),
     /// End a silence
@@ -51,6 +57,20 @@ pub(crate) struct ReceiverArgs {
     verb: ReceiverVerb,
 }
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum SilenceVerb {
+    /// Add a silence; the default
+    Put(Box<SilenceArgs>),
+    /// List silences
+    Ls(ProjectFlag),
+    /// End a silence
+    Rm {
+        /// Its ID
+        #[arg(value_name = "ID")]
+        id: u64,
+    },
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct SilenceArgs {
     /// The name of the alert, for example CrashLoop [default: any that --match selects]
@@ -60,8 +80,8 @@ pub(crate) struct SilenceArgs {
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// How long, for example 2h
-    #[arg(long = "for", value_name = "DURATION")]
-    duration: Millis,
+    #[arg(long = "for", value_name = "DURATION", required = true)]
+    duration: Option<Millis>,
     /// Only alerts with this label; also !=, and =~ or !~ with a pattern; repeatable
     #[arg(long = "match", value_name = "LABEL=VALUE")]
     matchers: Vec<String>,
@@ -140,14 +160,16 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
     let (client, output) = (&context.client, &context.output);
     match command {
         NotificationCommand::Receiver(args) => receiver::run(args.verb, context).await?,
-        NotificationCommand::Silence(args) => {
+        NotificationCommand::Silence { verb: None, args }
+        | NotificationCommand::Silence { verb: Some(SilenceVerb::Put(args)), .. } => {
+            let duration = args.duration.unwrap_or_default();
             let (matchers, filters) = matchers(&args.matchers)?;
             let put = PutSilence {
                 alert: args.alert.unwrap_or_default(),
                 matchers,
                 filters,
                 starts_at: args.at.map(|text| start_time(&text, output.now)).transpose()?,
-                duration: exact(args.duration),
+                duration: exact(duration),
                 comment: args.comment.unwrap_or_default(),
             };
             let owner = NotificationOwner { project: args.project.name() };
@@ -160,11 +182,12 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
                 let from = row.starts_at.map(|at| format!(" from {at}")).unwrap_or_default();
                 format!(
                     "{what} silenced for {}{from} ({firing}); end it with: orch alert unsilence {}",
-                    args.duration, row.id
+                    duration, row.id
                 )
             })?;
         }
-        NotificationCommand::Silences(project) => {
+        NotificationCommand::Silence { verb: Some(SilenceVerb::Ls(project)), .. }
+        | NotificationCommand::Silences(project) => {
             let query = ProjectRead { project: project.name(), consistency: context.consistency };
             let page: Page<SilenceRow> =
                 client.json(ApiCall::get(["silences"]).query(&query)).await?;
@@ -190,7 +213,8 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
                 ]
             })?;
         }
-        NotificationCommand::Unsilence { id } => {
+        NotificationCommand::Silence { verb: Some(SilenceVerb::Rm { id }), .. }
+        | NotificationCommand::Unsilence { id } => {
             let call = ApiCall::new(Method::DELETE, ["silences", id.to_string().as_str()]);
             client.send(call.hint("orch alert silences")).await?;
             output.value(&json!({ "ended": id }), || format!("silence {id} ended"))?;

@@ -27,6 +27,7 @@ use crate::net::Connection;
 use crate::output::format::printable;
 use crate::output::note;
 use crate::target::{ProjectFlag, ReplicaRef};
+use crate::view::access::{CanQuery, CanReply};
 use crate::view::allocation::{AllocationStatus, ExecExit, exec_channel};
 use crate::view::query::Forward;
 
@@ -98,6 +99,14 @@ pub(crate) async fn run(args: PortForwardArgs, context: &Context) -> Outcome {
     let job = args.target.job.id(&args.project)?;
     let index = args.target.index;
     // Checked now, so that errors show before the first connection.
+    let (project, name) = (Some(job.project.to_string()), Some(job.name.to_string()));
+    let query = CanQuery { verb: "exec".to_owned(), kind: "job".to_owned(), project, name };
+    // Servers of older releases don't have the route.
+    if let Ok(CanReply { allowed: false, reason, .. }) =
+        context.client.json(ApiCall::get(["can"]).query(&query)).await
+    {
+        return Err(Failure::new(Exit::REFUSED, reason));
+    }
     let id = exec::running_allocation(&job, index, context).await?;
     let status: AllocationStatus = context.client.json(ApiCall::get(["allocations", &id])).await?;
     for PortMapping { remote, .. } in &args.ports {

@@ -40,9 +40,9 @@ use crate::view::volume::JobVolume;
 pub(crate) struct StatusArgs {
     /// The job [default: list all jobs]
     #[arg(value_name = "JOB")]
-    job: Option<JobRef>,
+    pub(crate) job: Option<JobRef>,
     #[command(flatten)]
-    project: ProjectFlag,
+    pub(crate) project: ProjectFlag,
 }
 
 pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
@@ -61,6 +61,12 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
         crate::migration::zk::warn_of_clients(context).await;
     }
     Ok(Exit::DONE)
+}
+
+pub(crate) async fn exists(id: &JobId, context: &Context) -> Result<bool, Failure> {
+    let query =
+        ProjectRead { project: Some(id.project.to_string()), consistency: context.consistency };
+    crate::verbs::is_found(ApiCall::get(["jobs", id.name.as_str()]).query(&query), context).await
 }
 
 async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
@@ -165,7 +171,7 @@ fn marathon_warnings(status: &MarathonStatus, output: &Output) -> String {
             text.push_str(&format!("  {from}, {ago} ago: {request}, {outcome}\n"));
         }
         text.push_str(
-            "  give each a token as its password: orch token create NAME --role developer\n",
+            "  give each a token as its password: orch token create NAME --role developer -p PROJECT\n",
         );
     }
     text

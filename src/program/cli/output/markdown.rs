@@ -210,7 +210,7 @@ fn target(link: &str) -> Option<String> {
 }
 
 /// Lays out rows under the first one, wrapped to `width` columns if there is one.
-pub(crate) fn table(mut rows: Vec<Vec<String>>, width: Option<u16>) -> String {
+fn table(mut rows: Vec<Vec<String>>, width: Option<u16>) -> String {
     let mut table = Table::new();
     table.load_style(TableStyle::new());
     table.force_no_tty();

@@ -12,6 +12,7 @@ use crate::client::connection::read_bounded;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::note;
+use crate::verbs::{check_new, is_found};
 use crate::view::backup::{BackupSettings, PutBackup};
 
 #[derive(Debug, Args)]
@@ -88,6 +89,8 @@ pub(super) fn s3_key() -> [Option<String>; 2] {
 }
 
 pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Failure> {
+    let exists = is_found(args.backup.call(Method::GET, &[]), context);
+    check_new(format!("backup {}", args.backup.name), exists, context).await?;
     let mut old = match args.backup.fetch(context).await {
         Err(failure) if failure.exit != Exit::NOT_FOUND => return Err(failure),
         Err(_) if args.to.is_none() => {

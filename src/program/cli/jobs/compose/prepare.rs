@@ -95,7 +95,7 @@ async fn warn_without_proxy(application: &Application, context: &Context) {
         return;
     }
     let proxies = context.client.json::<Page<ProxyRow>>(ApiCall::get(["proxies"])).await;
-    let what = format!("{}: ports of several replicas are published by proxies", names.join(", "));
+    let what = format!("{}: ports are published by proxies", names.join(", "));
     match proxies {
         Ok(proxies) if proxies.items.is_empty() => warn(&format!(
             "{what}, and none runs, so that they are closed; start an agent or orch dev with --proxy"

@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::limits::SOURCE_KEYS_BYTES_MAX;
 use crate::model::time::Millis;
 use crate::output::warn;
+use crate::verbs::{check_new, is_found};
 use crate::view::source::{PutSource, SourceRow, SourceStatus};
 
 #[derive(Debug, Args)]
@@ -92,6 +93,8 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
         separate: args.separate,
         previews: args.previews.settings(),
     };
+    let exists = is_found(request(Method::GET, &id, None), context);
+    check_new(format!("source {id}"), exists, context).await?;
     let old = match context.client.json::<SourceStatus>(request(Method::GET, &id, None)).await {
         Err(failure) if failure.retryable => return Err(failure),
         old => old.ok(),

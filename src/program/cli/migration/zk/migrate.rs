@@ -72,6 +72,7 @@ enum MigrateVerb {
         zoo_cfg: ZooCfgFlag,
     },
     /// Show the state of migrations and what to do next
+    #[command(visible_alias = "ls")]
     Status {
         /// Name of the migration [default: all]
         #[arg(value_name = "NAME")]

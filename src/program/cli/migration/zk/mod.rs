@@ -52,6 +52,8 @@ enum ZkVerb {
     Get(nodes::GetArgs),
     /// Write the data of a znode
     Set(nodes::SetArgs),
+    /// Create a znode, or write its data
+    Put(nodes::SetArgs),
     /// Remove znodes
     Rm(nodes::RmArgs),
     /// Show the metadata and ACL of a znode, or totals of the whole tree
@@ -81,6 +83,7 @@ pub(crate) async fn run(
         ZkVerb::Ls(args) => nodes::list(args, context).await,
         ZkVerb::Get(args) => nodes::get(args, context).await,
         ZkVerb::Set(args) => nodes::set(args, context).await,
+        ZkVerb::Put(args) => nodes::put(args, context).await,
         ZkVerb::Rm(args) => nodes::remove(args, context).await,
         ZkVerb::Stat(args) => nodes::stat(args, context).await,
         ZkVerb::Tree(args) => tree::tree(args, context).await,

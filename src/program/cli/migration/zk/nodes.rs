@@ -16,6 +16,7 @@ use crate::jute::path;
 use crate::limits::API_BODY_BYTES_MAX;
 use crate::output::Cell;
 use crate::output::format::{age, age_or_dash, bytes, count, printable};
+use crate::verbs::{check_new, is_found};
 use crate::view::query::{
     ListZkChildren, Read as ReadQuery, ReadZkNode, RemoveZkNode, WriteZkNode,
 };
@@ -226,6 +227,12 @@ pub(super) async fn stat(args: StatArgs, context: &Context) -> Outcome {
 /// Formats name and value pairs, one per line.
 pub(super) fn lines(facts: &[(&str, String)]) -> String {
     facts.iter().map(|(name, value)| format!("{name:<16}{value}\n")).collect()
+}
+
+pub(super) async fn put(args: SetArgs, context: &Context) -> Outcome {
+    let read = ApiCall::get(["zk", "node"]).parameter("path", &args.path);
+    check_new(format!("znode {}", args.path), is_found(read, context), context).await?;
+    set(SetArgs { create: args.version.is_none(), ..args }, context).await
 }
 
 pub(super) async fn set(args: SetArgs, context: &Context) -> Outcome {

@@ -13,8 +13,10 @@ use crate::jobs::job_file::text_of;
 use crate::limits::API_READ_TIMEOUT_MS;
 use crate::output::format::{count, first_line, printable};
 use crate::output::{note, warn};
+use crate::own_projects::has_alert_owner;
 use crate::since::Since;
-use crate::view::alert::{RuleFileReport, RuleTestQuery};
+use crate::verbs::check_new;
+use crate::view::alert::{AlertRuleRow, RuleFileReport, RuleTestQuery};
 
 /// The name under which a file is stored.
 pub(super) fn stored_name(path: &str) -> &str {
@@ -50,6 +52,14 @@ pub(super) async fn put(source: &RuleFileArgs, name: Option<&str>, context: &Con
     if name == "-" {
         return Err(Failure::usage("standard input has no name").hint("--name NAME"));
     }
+    let exists = async {
+        let project = source.owner.query().project;
+        let read = super::show::list("alert-rules", project.clone(), None, context);
+        let rows = context.client.list::<AlertRuleRow>(read).await?.into_iter();
+        let owners = rows.filter(|row| row.file == name).map(|row| row.project);
+        has_alert_owner(project, owners.collect(), context).await
+    };
+    check_new(format!("rule file {name}"), exists, context).await?;
     let call = ApiCall::new(Method::PUT, ["rule-files", name]).query(&source.owner.query());
     let report = send(source, call, context).await?;
     context.output.value(&report, || {

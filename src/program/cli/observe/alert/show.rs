@@ -13,7 +13,12 @@ use crate::view::alert::{AlertRow, AlertRuleRow, ListAlerts};
 /// Alerts above the output of `orch status`.
 const LEADING_ALERTS: usize = 10;
 
-fn list(route: &str, project: Option<String>, name: Option<&str>, context: &Context) -> ApiCall {
+pub(super) fn list(
+    route: &str,
+    project: Option<String>,
+    name: Option<&str>,
+    context: &Context,
+) -> ApiCall {
     let (name, consistency) = (name.map(str::to_owned), context.consistency);
     ApiCall::get([route]).query(&ListAlerts { project, name, consistency, ..ListAlerts::default() })
 }

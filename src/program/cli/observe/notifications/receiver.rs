@@ -18,7 +18,9 @@ use crate::model::name::ReceiverName;
 use crate::model::time::{Millis, Timestamp};
 use crate::output::Cell;
 use crate::output::format::{age, age_or_dash, or_dash, printable};
+use crate::own_projects::has_alert_owner;
 use crate::target::ProjectFlag;
+use crate::verbs::check_new;
 use crate::view::Page;
 use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
 use crate::view::query::ProjectRead;
@@ -227,6 +229,13 @@ pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Fai
     let (client, output) = (&context.client, &context.output);
     match verb {
         ReceiverVerb::Put(args) => {
+            let ReceiverNameArgs { name, project } = &args.receiver;
+            let exists = async {
+                let rows = list(project.name(), context).await?.into_iter();
+                let owners = rows.filter(|row| row.name == name.as_str()).map(|row| row.project);
+                has_alert_owner(project.name(), owners.collect(), context).await
+            };
+            check_new(format!("receiver {name}"), exists, context).await?;
             let call = args.receiver.call(Method::PUT, None);
             let row: ReceiverRow = client.json(call.json(&request(*args)?)?).await?;
             let test = test_command(&row);
