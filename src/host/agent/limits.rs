@@ -71,7 +71,7 @@ pub const REPORT_BURST: u32 = 8;
 pub const REPORT_INTERVAL_MS: u64 = 1000;
 /// Files of one rotated log. Internal.
 pub const LOG_FILES_MAX: usize = 100;
-/// Ended allocations whose output an agent keeps.
+/// Ended allocations whose containers and directories an agent keeps.
 pub const AGENT_ENDED_KEPT: usize = 100;
 /// Server addresses that an agent stores. Internal.
 pub const AGENT_SERVERS_MAX: usize = 64;

@@ -147,8 +147,14 @@ pub const TOPIC_BATCHES_IN_FLIGHT: usize = 4;
 
 /// Characters of the ID of a Mesos task.
 pub const MESOS_TASK_ID_CHARS_MAX: usize = 512;
+
+// --- DNS, proxies and streams ---
+
 /// Milliseconds without a report after which a proxy is lost.
 pub const PROXY_LOST_MS: u64 = 20_000;
+
+// --- Notifications ---
+
 /// The longest `Retry-After` of a webhook that is honoured, in milliseconds.
 pub const RETRY_AFTER_MS_MAX: u64 = 300_000;
 /// Bytes that the template of a webhook's body may produce.

@@ -3,6 +3,7 @@
 use clap::Command;
 use clap::error::ErrorKind;
 use orch::jobfile::{Format, read, read_policies};
+use orch::manual::{PAGES, Page};
 use pulldown_cmark::Event;
 
 use super::{Document, documents, none};
@@ -199,28 +200,15 @@ fn job_files_read() {
     assert!(files > 5, "only {files} job files were found");
 }
 
-/// The pages on workflows and sources.
-const SUBMITTED_PAGES: [&str; 9] = [
-    "workflows",
-    "steps",
-    "pipelines",
-    "budgets",
-    "step-cache",
-    "topic-jobs",
-    "source-files",
-    "sources",
-    "previews",
-];
-
 /// The cluster has no nodes, so that no task of an example runs.
 #[test]
-fn examples_of_workflows_and_sources_are_accepted() {
-    let (cluster, git) = (Cluster::start(1), GitServer::start());
+fn every_job_file_is_accepted() {
+    let (cluster, git) = (Cluster::secure(1), GitServer::start());
     let paths = ["deploy/README", "envs/prod/README", "envs/staging/README"];
     git.commit("Add the directories", &paths.map(|path| (path, "")));
     cluster.orch(&["project", "create", "shop"]).ok();
     let (mut faults, mut submitted) = (Vec::new(), 0);
-    for page in SUBMITTED_PAGES {
+    for Page { name: page, part, .. } in PAGES {
         for (language, text, line) in Document::read(format!("src/manual/{page}.md")).blocks() {
             let mut submit = |arguments: &[&str]| {
                 let output = cluster.orch(arguments);
@@ -229,8 +217,27 @@ fn examples_of_workflows_and_sources_are_accepted() {
                     faults.push(format!("{page}.md:{line}: {output}"));
                 }
             };
-            if language == "yaml" {
-                submit(&["run", "--detach", &cluster.job_file(&text)]);
+            if language == "yaml" && text.starts_with("policy:") {
+                continue;
+            } else if language == "yaml" {
+                let (file, jobs) = (cluster.job_file(&text), read(&text, Format::Yaml).unwrap());
+                for job in &jobs {
+                    for secret in job.secrets() {
+                        cluster
+                            .put_secret(
+                                &[secret.as_str(), "-p", job.project.as_str()],
+                                "a value of the manual",
+                            )
+                            .ok();
+                    }
+                }
+                submit(&["run", "--detach", &file]);
+                // Other examples have the same names and hosts.
+                submit(&["jobs", "rm", "--wait", "--file", &file]);
+            } else if text.starts_with("services:") {
+                let file = cluster.job_file(&text);
+                submit(&["run", "--detach", "-p", "compose", &file]);
+                submit(&["jobs", "rm", "--wait", "-p", "compose", "--all"]);
             } else if text.starts_with("variables:") {
                 git.commit("Add variables", &[("variables/all.yaml", text.as_str())]);
                 submit(&["source", "put", "vars", "--git", &git.url, "--path", "variables"]);
@@ -243,6 +250,7 @@ fn examples_of_workflows_and_sources_are_accepted() {
                 }
                 let words: Vec<_> = words[1..].iter().map(String::as_str).collect();
                 if let ["source" | "var", "put", ..] | ["project", "create" | "set", ..] = words[..]
+                    && *part == "Automate"
                 {
                     submit(&words);
                 }
@@ -250,7 +258,7 @@ fn examples_of_workflows_and_sources_are_accepted() {
         }
     }
     none(&faults);
-    assert!(submitted >= 20, "only {submitted} examples were found");
+    assert!(submitted >= 60, "only {submitted} examples were found");
 }
 
 #[test]

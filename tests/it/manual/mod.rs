@@ -136,20 +136,30 @@ fn no_line_is_too_long_for_a_terminal() {
 }
 
 #[test]
-fn the_readme_is_short_and_names_every_page() {
+fn the_readme_is_short_and_lists_the_parts_in_order() {
     let readme = Document::read("README.md");
     let lines = readme.text.lines().count();
     assert!(lines <= README_LINES_MAX, "README.md has {lines} lines");
     let rows: Vec<&str> = readme.text.lines().filter(|line| line.starts_with("| [")).collect();
-    let missing: Vec<_> = PAGES
-        .iter()
-        .filter(|page| {
-            let link = format!("](src/manual/{}.md)", page.name);
-            !rows.iter().any(|row| row.contains(&link))
-        })
-        .map(|page| format!("README.md: the table of pages lacks {}", page.name))
-        .collect();
-    none(&missing);
+    let listed: Vec<_> = rows.iter().map(|row| row.split('|').nth(1).unwrap().trim()).collect();
+    let parts = PAGES.chunk_by(|one, next| one.part == next.part);
+    let links = parts.map(|pages| format!("[{}](src/manual/{}.md)", pages[0].part, pages[0].name));
+    assert_eq!(listed, links.collect::<Vec<_>>());
+}
+
+#[test]
+fn the_page_names_of_releases_are_still_found() {
+    let released = "access advice alerts anomalies api autoscaling backup benchmarks budgets \
+        builtin-alerts cluster-network-hosts cluster-networks commands comparison \
+        compose configuration console cron declared deployments fetch hosts images \
+        install jetstream jobs kubernetes limits load-balancer marathon-api marathon \
+        mesos metrics monitoring nats networking notifications on-call operations \
+        pipelines policies pools previews projects route-rules scheduling secrets \
+        security series settings source-files sources start step-cache steps terms \
+        topic-jobs topics traces troubleshooting upgrade volumes workflows \
+        zookeeper-import zookeeper-migration zookeeper";
+    let missing = released.split(' ').filter(|name| orch::manual::page(name).is_none());
+    none(&missing.map(str::to_owned).collect::<Vec<_>>());
 }
 
 #[test]

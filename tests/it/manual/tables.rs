@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use clap::Command;
+use clap::{Arg, Command};
 use orch::jobfile::{CLASSES, KeyClass, compose};
+use orch::manual::PAGES;
 use orch::model::access::{Kind, Permission, Role, Verb};
 use orch::observe::metrics::Metrics;
 use orch::series::names::{MEASURED, kind};
@@ -24,7 +25,7 @@ fn make(name: &str) -> String {
             commands(&root, "orch", &mut rows);
             table(["command", "what it does"], &rows)
         }
-        "server" | "agent" | "dev" => settings(root.find_subcommand(name).unwrap()),
+        "server" | "agent" | "proxy" | "dev" => settings(&root, name),
         "metrics" => metrics(),
         "roles" => roles(),
         "keys" => keys(),
@@ -73,7 +74,7 @@ fn commands(command: &Command, path: &str, rows: &mut Vec<[String; 2]>) {
     for verb in command.get_subcommands() {
         let path = format!("{path} {}", verb.get_name());
         let mut usage = path.clone();
-        for argument in verb.get_positionals() {
+        for argument in verb.get_positionals().filter(|argument| !argument.is_hide_set()) {
             let names = argument.get_value_names().unwrap_or_default();
             let name = names.first().map_or(argument.get_id().as_str(), |name| name.as_str());
             let _ = if argument.is_required_set() {
@@ -90,11 +91,21 @@ fn commands(command: &Command, path: &str, rows: &mut Vec<[String; 2]>) {
     }
 }
 
-fn settings(command: &Command) -> String {
-    let rows = command.get_arguments().filter(|argument| {
+fn settings(root: &Command, name: &str) -> String {
+    let flags = |name| root.find_subcommand(name).unwrap().get_arguments();
+    let same = |one: &Arg, other: &Arg| {
+        (one.get_long(), one.get_help(), one.get_default_values())
+            == (other.get_long(), other.get_help(), other.get_default_values())
+    };
+    // A flag that several commands have is explained for the first one, and named for the others.
+    let order = ["agent", "server", "proxy", "dev"];
+    let first =
+        |flag: &Arg| order.into_iter().find(|one| flags(one).any(|other| same(flag, other)));
+    let all = flags(name).filter(|argument| {
         argument.get_long().is_some() && !argument.is_global_set() && !argument.is_hide_set()
     });
-    let rows = rows.map(|argument| {
+    let all: Vec<_> = all.collect();
+    let rows = all.iter().filter(|flag| first(flag) == Some(name)).map(|argument| {
         let long = argument.get_long().unwrap();
         // Said once above the tables: the variable and the key follow from the flag.
         if let Some(variable) = argument.get_env() {
@@ -115,7 +126,16 @@ fn settings(command: &Command) -> String {
         let help = argument.get_help().unwrap().to_string();
         [format!("`--{long}{}`", value.unwrap_or_default()), default, help]
     });
-    table(["flag", "default", "meaning"], &rows.collect::<Vec<_>>())
+    let mut rows: Vec<_> = rows.collect();
+    for other in order.into_iter().take_while(|one| *one != name) {
+        let shared = all.iter().filter(|flag| first(flag) == Some(other));
+        let shared: Vec<_> =
+            shared.map(|flag| format!("`--{}`", flag.get_long().unwrap())).collect();
+        if !shared.is_empty() {
+            rows.push([format!("as for `orch {other}`"), String::new(), shared.join(", ")]);
+        }
+    }
+    table(["flag", "default", "meaning"], &rows)
 }
 
 /// The keys of a job file that are not harmless.
@@ -241,6 +261,11 @@ fn tables_are_those_of_the_code() {
             text.push_str(&rest[..begin]);
             let _ = write!(text, "\n{}\n", make(name));
             rest = &rest[end..];
+            assert!(
+                PAGES.iter().any(|one| one.part == "Reference"
+                    && page.path.ends_with(format!("{}.md", one.name))),
+                "{name} is in a guide"
+            );
             made.push(name);
         }
         text.push_str(rest);
@@ -266,6 +291,7 @@ fn tables_are_those_of_the_code() {
             "limits",
             "measured",
             "metrics",
+            "proxy",
             "roles",
             "server",
         ]

@@ -181,7 +181,7 @@ pub const PROJECT_CELLS_KEPT: usize = 1_000_000;
 pub const LARGE_RUN_CELLS: usize = 1000;
 /// Bytes of a run's inputs or matrix values in memory that counts as one cell.
 pub const CELL_BYTES: u64 = 400;
-/// Cells that one request creates in a cluster of format 2, from which on its runs fail.
+/// Cells that one request creates in a cluster of format 2, from which on its runs fail. Internal.
 pub const FORMAT_2_CELLS_MAX: usize = 10_000_000;
 /// Bytes of the name of a concurrency group.
 pub const CONCURRENCY_GROUP_BYTES_MAX: usize = 256;
@@ -197,7 +197,7 @@ pub const FAILED_RUNS_KEPT_PER_JOB: usize = 100;
 pub const CACHE_LOOKUP_CELLS_MAX: usize = 100;
 /// Entries that are kept of the ledger of a run.
 pub const LEDGER_ENTRIES_MAX: usize = 100_000;
-/// Runs that follow from one request in a cluster of format 2.
+/// Runs that follow from one request in a cluster of format 2. Internal.
 pub const RUNS_STARTED_AT_ONCE_MAX: u32 = 1000;
 /// Runs that other runs start, through steps and triggers, as a result of one request.
 pub const CHAINED_RUNS_MAX: u32 = 100_000;
@@ -355,8 +355,8 @@ pub const USER_LOGINS_MAX: usize = 16;
 pub const CLAIM_BYTES_MAX: usize = 512;
 /// Milliseconds that the token of a job's identity is valid.
 pub const JOB_TOKEN_MS: u64 = 15 * 60_000;
-/// How long the certificate of a member is valid, in milliseconds: as long can an agent be cut off
-/// without a new join token.
+/// How long the certificate of a member is valid, in milliseconds: an agent that is cut off until
+/// it expires needs a new join token.
 pub const CERTIFICATE_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Admissions by a shared secret, above which the oldest without a node expire early. Internal.
 pub const SECRET_ADMISSIONS_KEPT: usize = 50_000;
