@@ -49,6 +49,9 @@ pub const PREVIEW_BRANCH_BYTES_MAX: usize = 200;
 
 /// Acknowledged tasks of a framework that are kept for `orch ps` and `orch logs`, at least.
 pub const FRAMEWORK_ENDED_TASKS_KEPT: usize = 1000;
+
+// --- Moves of volumes ---
+
 /// Moves of volumes that copy at a time; a project has half of them.
 pub const RUNNING_MOVES_MAX: usize = 8;
 /// Those of them from or to one node; a project has half of them.

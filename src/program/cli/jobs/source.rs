@@ -27,8 +27,8 @@ use crate::view::source::{RollbackSource, SourceRow, SuspendSource, SyncSource};
   orch source put shop --git URL --ref main --path envs/prod -p shop
   orch source status shop -p shop              commit, problems, drift and history
   orch source suspend shop -p shop --for 30m   allow changes by hand for a while
-put, sync and rollback wait until the commit is applied, not until its jobs are healthy, and exit
-with code 1 if it is refused. See orch help sources.")]
+put, sync and rollback wait until the commit is applied and its batch jobs and pipelines have ended,
+not until its services are healthy, and exit with code 1 if it fails. See orch help sources.")]
 pub(crate) struct SourceArgs {
     #[command(subcommand)]
     verb: SourceVerb,
