@@ -78,6 +78,7 @@ mod topics;
 mod traces;
 mod traffic;
 mod trouble;
+mod tutorial;
 mod upgrades;
 mod view;
 mod volumes;

@@ -1,0 +1,102 @@
+"""Substitutes for the tutorial's public images, made of this host's Debian packages.
+
+Run by itself, it leaves them in the engine, so that one can follow the page without a registry.
+"""
+
+import gzip
+import io
+import re
+import subprocess
+import sysconfig
+import tarfile
+from pathlib import Path
+
+LABEL = "orch.test=tutorial"
+
+# What the public image does with the settings that the tutorial uses.
+POSTGRES_ENTRYPOINT = """#!/bin/sh -e
+if [ "$(id -u)" = 0 ]; then
+  mkdir -p /var/run/postgresql
+  chown postgres "$PGDATA" /var/run/postgresql
+  exec start-stop-daemon -S -c postgres -p /none -x "$0"
+fi
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
+  initdb --no-sync --encoding UTF8 --pwfile "$POSTGRES_PASSWORD_FILE"
+  echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
+  cat /docker-entrypoint-initdb.d/*.sql | postgres --single -F postgres
+fi
+exec postgres -h '*' -c jit=off
+"""
+
+
+def output(*command):
+    return subprocess.check_output(command, text=True)
+
+
+def make(name, paths, programs, texts, changes):
+    """Imports busybox, paths, programs with their libraries, and texts, unless the image exists."""
+    if output("docker", "images", "-q", name):
+        return
+    libraries = set(re.findall(r"(/\S+) \(0x", output("ldd", *programs)))
+    texts = {
+        "etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n",
+        "etc/group": "root:x:0:\npostgres:x:999:\n",
+        **texts,
+    }
+    command = ["docker", "import", *(f"--change={one}" for one in [f"LABEL {LABEL}", *changes])]
+    with (
+        subprocess.Popen([*command, "-", name], stdin=subprocess.PIPE) as engine,
+        # containerd's image store would compress a plain archive, which takes longer.
+        gzip.open(engine.stdin, "wb", compresslevel=0) as stream,
+        tarfile.open(fileobj=stream, mode="w|", dereference=True) as archive,
+    ):
+        for path in ["/bin/busybox", *paths, *programs, *libraries]:
+            archive.add(path)
+        for applet in set(output("/bin/busybox", "--list").split()) - {"busybox"}:
+            link = tarfile.TarInfo(f"bin/{applet}")
+            link.type, link.linkname = tarfile.SYMTYPE, "busybox"
+            archive.addfile(link)
+        for path, text in texts.items():
+            file = tarfile.TarInfo(path)
+            file.size, file.mode = len(text), 0o755
+            archive.addfile(file, io.BytesIO(text.encode()))
+    assert engine.returncode == 0, f"can't import {name}"
+
+
+def postgres():
+    home = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parents[1]
+    shared = Path("/usr/share/postgresql", home.name)
+    programs = ["bin/postgres", "bin/initdb", "bin/pg_isready", "bin/psql"]
+    modules = ["lib/plpgsql.so", "lib/dict_snowball.so"]
+    data = [path for path in shared.iterdir() if path.name not in ("man", "extension")]
+    make(
+        "postgres:17",
+        [*data, *shared.glob("extension/plpgsql*"), "/usr/share/zoneinfo/UTC"],
+        [home / path for path in programs + modules],
+        {"entrypoint": POSTGRES_ENTRYPOINT},
+        [
+            f"ENV PATH={home}/bin:/bin PGDATA=/var/lib/postgresql/data",
+            "VOLUME /var/lib/postgresql/data",
+            "STOPSIGNAL SIGINT",
+            'ENTRYPOINT ["/entrypoint"]',
+        ],
+    )
+
+
+def python():
+    """It has the driver already, and a pip that does nothing."""
+    driver = Path("/usr/lib/python3/dist-packages/psycopg2")
+    assert driver.exists(), "psycopg2 is missing; as root: apt-get install python3-psycopg2"
+    library = Path(sysconfig.get_path("stdlib"))
+    make(
+        "python:3.13-slim",
+        [*library.rglob("*.py"), *driver.glob("*.py")],
+        ["/usr/bin/python3", *library.glob("lib-dynload/*.so"), *driver.glob("*.so")],
+        {"bin/pip": "#!/bin/sh\n"},
+        ["ENV PATH=/usr/bin:/bin"],
+    )
+
+
+if __name__ == "__main__":
+    postgres()
+    python()
