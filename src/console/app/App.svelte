@@ -73,7 +73,11 @@
       <Icon name="search" /><span class="label">Go to…</span><kbd>Ctrl K</kbd>
     </button>
     <span class="space"></span>
-    <a class="button manual" href={kept('/ui/manual')}>
+    <a
+      class="button manual"
+      href={kept('/ui/manual')}
+      aria-current={place.path.startsWith('/ui/manual') ? 'page' : undefined}
+    >
       <Icon name="manual" /> <span class="label">Manual</span>
     </a>
     <button
@@ -174,6 +178,10 @@
   }
   .manual {
     border-color: transparent;
+  }
+  .manual[aria-current] {
+    background: var(--raised);
+    color: var(--link);
   }
   .space {
     flex: 1;

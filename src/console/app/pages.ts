@@ -151,6 +151,13 @@ const MENU = {
       view: lazy(() => import('./pages/Nodes.svelte')),
     },
     {
+      title: 'Pools',
+      icon: 'pools',
+      path: '/ui/pools',
+      needs: ['read:node'],
+      view: lazy(() => import('./pages/Pools.svelte')),
+    },
+    {
       title: 'Servers',
       icon: 'servers',
       path: '/ui/servers',
@@ -179,6 +186,14 @@ const MENU = {
       needs: ['read:token', 'read:role'],
       scoped: true,
       view: lazy(() => import('./pages/Access.svelte')),
+    },
+    {
+      title: 'Policies',
+      icon: 'policies',
+      path: '/ui/policies',
+      needs: ['read:policy'],
+      scoped: true,
+      view: lazy(() => import('./pages/Policies.svelte')),
     },
     {
       title: 'Audit',
@@ -223,11 +238,12 @@ export function pages(): Page[] {
   return [...Object.values(MENU).flat(), ...OTHERS].filter(isAllowed);
 }
 
-/** The groups of the menu that have pages for the user. */
+/** The groups of the menu with the pages that the user may see. */
 export function menu(): [string, Page[]][] {
-  return Object.entries(MENU)
-    .map(([group, pages]): [string, Page[]] => [group, pages.filter(isAllowed)])
-    .filter(([, pages]) => pages.length > 0);
+  return Object.entries(MENU).map(([group, pages]): [string, Page[]] => [
+    group,
+    pages.filter(isAllowed),
+  ]);
 }
 
 /** A path with the time range of the current page. */

@@ -134,6 +134,17 @@ async function aQueryIsCompleted(page) {
   await page.getByRole('row', { name: '{} 42 42' }).waitFor();
 }
 
+/** As after a host was reinstalled. */
+async function lostOutputIsNoError(page) {
+  const lines = [{ error: 'a48 is gone' }, { note: 'a49 is gone' }];
+  const body = lines.map((one) => `${JSON.stringify({ ...one, gone: true })}\n`).join('');
+  await page.route('**/v1/logs?*', (route) => route.fulfill({ body }));
+  await menu(page, 'Logs');
+  await page.getByText('Some earlier output no longer exists').click();
+  await page.getByText('a49 is gone').waitFor();
+  assert.equal(await page.locator('.callout').count(), 0);
+}
+
 export async function incident(page) {
   await fromTheOverviewToTheTrace(page);
   await aLinkShowsTheSameMoment(page);
@@ -142,4 +153,5 @@ export async function incident(page) {
   await logsAreSearchedAcrossJobs(page);
   await omittedLinesAreLoaded(page);
   await aQueryIsCompleted(page);
+  await lostOutputIsNoError(page);
 }

@@ -22,17 +22,22 @@ const heading2 = (page, name) => page.getByRole('heading', { level: 2, name });
 export const button = (page, name) => page.getByRole('button', { name, exact: true });
 
 /** Presses a button, and agrees to what its dialog says. */
-async function agree(page, name, command) {
+async function agree(page, name, ...texts) {
   await button(page, name).click();
   const dialog = page.getByRole('dialog');
-  await dialog.getByText(command).waitFor();
+  for (const text of texts) await dialog.getByText(text).waitFor();
   await dialog.getByRole('button', { name, exact: true }).click();
   await dialog.waitFor({ state: 'detached' });
 }
 
 /** Follows a link of the menu. */
 export async function open(page, name) {
-  await page.getByRole('navigation', { name: 'Pages' }).getByText(name, { exact: true }).click();
+  const menu = page.getByRole('navigation', { name: 'Pages' });
+  // No cluster of these tests uses all features.
+  await menu.getByText('More').waitFor();
+  const link = menu.getByText(name, { exact: true });
+  if (!(await link.isVisible())) await menu.getByText('More').click();
+  await link.click();
   await heading(page, name).waitFor();
 }
 
@@ -81,7 +86,7 @@ async function first_job(page) {
   await page.getByRole('main').getByRole('link', { name: 'Logs', exact: true }).click();
   const log = page.getByRole('log');
   await log.getByText('version one').nth(1).waitFor();
-  await agree(page, 'Restart', 'orch restart web');
+  await agree(page, 'Restart', 'orch restart web', 'Named volumes keep their data');
   // The replacements print it again, in the stream that is open.
   await log.getByText('version one').nth(3).waitFor();
   await page.getByRole('searchbox', { name: 'Find in logs' }).fill('version');
@@ -276,6 +281,25 @@ async function map(page) {
   await page.locator('.map:not(.moving)').waitFor();
   assert.equal(await press(middle), 0);
   assert.equal(await press(middle + 200), 1);
+  await nightly(page);
+}
+
+/** A scheduled job's failed run is on the map until a later one, and its volume is needed. */
+async function nightly(page) {
+  for (const [code, replicas] of [
+    ['1', 3],
+    ['0', 2],
+  ]) {
+    await page.goto('/ui/jobs/default/nightly');
+    await page.getByRole('definition').getByText('dumps:dumps').waitFor();
+    await submit(page, 'Start a run', { code }, /^orch runs start nightly/, 'Start');
+    await heading(page, /^nightly\.\d.* (failed|succeeded)/).waitFor();
+    await open(page, 'Map');
+    await page.getByRole('application', { name: `Map of ${replicas} replicas` }).waitFor();
+  }
+  await open(page, 'Volumes');
+  await page.getByRole('row', { name: /^dumps .* used by runs nightly/ }).waitFor();
+  assert.equal(await button(page, 'Remove dumps on n1').count(), 0);
 }
 
 /** A canary that waits is promoted; an update that failed says why. */
@@ -301,7 +325,7 @@ async function drain(page) {
   await page.goto('/ui/nodes');
   await page.getByRole('link', { name: 'n1' }).click();
   await page.getByRole('cell', { name: 'web.0' }).or(page.getByText('web.1')).first().waitFor();
-  await agree(page, 'Drain', 'orch node drain n1');
+  await agree(page, 'Drain', 'orch node drain n1', 'with a named volume stays');
   await page.getByText('Everything has moved').waitFor();
   await accessible(page);
   await button(page, 'Use again').waitFor();
@@ -329,6 +353,10 @@ async function proxies(page) {
   await page.getByText('new.example: rate limited').waitFor();
   await accessible(page);
   await page.getByRole('link', { name: 'web:http' }).click();
+  await page
+    .getByRole('definition')
+    .filter({ hasText: /web\.example.*web\.default\.orch/s })
+    .waitFor();
   await page.getByText('web is running: 2 of 2 replicas ready').waitFor();
 }
 
@@ -349,10 +377,17 @@ async function networks(page) {
   await accessible(page);
 }
 
+/** A topic, a pool and a policy. */
 async function topics(page) {
   await page.goto('/ui/topics');
   await page.getByRole('heading', { name: 'default/orders' }).waitFor();
   await page.getByRole('row', { name: /^default\/invoices 1 / }).waitFor();
+  await accessible(page);
+  await open(page, 'Pools');
+  await page.getByRole('region', { name: 'Pool workers' }).getByText('max 3').waitFor();
+  await open(page, 'Policies');
+  await heading2(page, 'baseline for all projects').waitFor();
+  await page.getByRole('definition').getByText('name your team').waitFor();
   await accessible(page);
 }
 
@@ -437,10 +472,34 @@ async function administration(page, settings) {
   await page.goto('/ui/secrets?from=2026-01-01T02:40:00Z&to=2026-01-01T02:50:00Z');
   await page.getByRole('textbox', { name: 'API token' }).fill(settings.ORCH_CONSOLE_TOKEN);
   await button(page, 'Log in').click();
-  for (const part of [secrets, access, servers, volumes, audit]) await part(page);
+  for (const part of [secrets, access, servers, volumes, audit, menu]) await part(page);
   // The menu has kept the time range.
   assert.match(page.url(), /from=2026.*to=2026/);
   await versions(page, settings.ORCH_CONSOLE_TOKEN);
+  await manual(page);
+}
+
+/** Only what is known to be unused is under More, and all entries fit a small screen. */
+async function menu(page) {
+  await page.setViewportSize({ width: 1366, height: 768 });
+  const nav = page.getByRole('navigation', { name: 'Pages' });
+  await nav.locator('details').getByText('Pools').waitFor();
+  await open(page, 'Pools');
+  await nav.getByRole('group', { name: 'Cluster' }).getByText('Pools').waitFor();
+  await page.route('**/v1/features', (route) => route.fulfill({ status: 503, json: {} }));
+  await page.reload();
+  await page.getByText('No pools').waitFor();
+  await nav.getByRole('group', { name: 'Data' }).getByText('Topics').waitFor();
+  assert.ok(await nav.evaluate((all) => all.scrollHeight <= all.clientHeight));
+}
+
+async function manual(page) {
+  await page.goto('/ui/manual/volume-moves');
+  await heading(page, /volumes/i).waitFor();
+  const current = page.locator('[aria-current=page]');
+  assert.equal((await current.innerText()).trim(), 'Manual');
+  await current.click();
+  await page.getByRole('region', { name: 'Reference' }).locator('[href$="/limits"]').waitFor();
 }
 
 async function secrets(page) {
@@ -553,7 +612,12 @@ async function versions(page, token) {
   const environment = Object.fromEntries([...'ABCDEFGHIJKL'].map((name) => [name, 'same']));
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
   for (const seconds of ['100', '200']) {
-    const body = JSON.stringify({ job: 'long', command: ['sleep', seconds], environment });
+    const body = JSON.stringify({
+      job: 'long',
+      image: 'busybox:1',
+      command: ['sleep', seconds],
+      environment,
+    });
     const post = async (request) => (await fetch('/v1/jobs', request)).ok;
     assert.ok(await page.evaluate(post, { method: 'POST', headers, body }));
   }
@@ -565,6 +629,9 @@ async function versions(page, token) {
   );
   await submit(page, 'Roll back to it', {}, 'orch rollback long --to 1', 'Roll back');
   await page.getByText('long rolls back as version 3').waitFor();
+  await page.getByRole('link', { name: 'Replicas' }).click();
+  await page.getByRole('definition').getByText('busybox:1').waitFor();
+  await agree(page, 'Stop', 'Named volumes keep their data', 'its anonymous volumes');
 }
 
 export const scenarios = {

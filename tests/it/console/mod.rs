@@ -98,6 +98,10 @@ fn proxies_routes_certificates_and_networks_are_shown() {
     cluster.orch(&["topic", "create", "orders"]).ok();
     cluster.orch(&["topic", "publish", "orders", "hi"]).ok();
     cluster.orch(&["topic", "consume", "orders", "--as", "invoices", "--count", "0"]).ok();
+    let hook = format!("--webhook=http://{}/v1/no-hook", cluster.api_address("s1"));
+    cluster.orch(&["pool", "put", "workers", "--class=worker", "--min=0", "--max=3", &hook]).ok();
+    let policy = "policy: baseline\nrules: [{ labels: [team], message: name your team }]\n";
+    cluster.orch(&["policy", "put", &cluster.job_file(policy)]).ok();
     drive(&cluster, "topics", &[]);
 }
 
@@ -105,6 +109,10 @@ fn proxies_routes_certificates_and_networks_are_shown() {
 fn the_map_is_moved() {
     let cluster = Cluster::single("process");
     cluster.run("job: web\nreplicas: 2\ncommand: [sleep, '1000']\nstop_grace: 1s\n");
+    cluster.run(
+        "job: nightly\ninputs: { code: { type: string } }\n\
+         steps: { dump: { run: 'exit ${{ inputs.code }}', volumes: ['dumps:dumps'] } }\n",
+    );
     drive(&cluster, "map", &[]);
 }
 

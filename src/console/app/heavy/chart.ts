@@ -4,6 +4,7 @@ import 'uplot/dist/uPlot.min.css';
 import { type Panel, UNITS } from '../lib/panels';
 import type { Span } from '../lib/range';
 import { type Curve, type Mark, colorOf } from '../lib/series';
+import { axisTime } from '../lib/words';
 
 interface Options {
   span: Span;
@@ -19,13 +20,6 @@ interface Options {
 
 /** Steps of the axis that are round in bytes. */
 const SIZES = Array.from({ length: 55 }, (_, at) => 2 ** at);
-
-/** Times of day as elsewhere; at midnight the date. */
-function moment(seconds: number, step: number): string {
-  const at = new Date(seconds * 1000);
-  const time = at.toLocaleTimeString('sv').slice(0, step < 60 ? 8 : 5);
-  return time === '00:00' ? at.toLocaleDateString('sv').slice(5) : time;
-}
 
 export function chart(parent: HTMLElement, options: Options): () => void {
   const { span, times, curves, marks, unit, onhover, onselect } = options;
@@ -98,7 +92,7 @@ export function chart(parent: HTMLElement, options: Options): () => void {
           size: 24,
           space: 70,
           grid: { show: false },
-          values: (_, ticks, __, ___, step) => ticks.map((at) => moment(at, step)),
+          values: (_, ticks, __, ___, step) => ticks.map((at) => axisTime(at, step)),
         },
         {
           ...axis,

@@ -7,8 +7,8 @@ const marked = new Marked({
       const text = this.parser.parseInline(tokens);
       const id = text
         .toLowerCase()
-        .replace(/<[^>]*>|[^\w\s-]/g, '')
-        .replace(/\s+/g, '-');
+        .replace(/<[^>]*>|&#?\w+;|[^\w\s-]/g, '')
+        .replace(/\s/g, '-');
       const focus = depth === 1 ? ' tabindex="-1"' : '';
       return `<h${depth} id="${id}"${focus}>${text}</h${depth}>\n`;
     },

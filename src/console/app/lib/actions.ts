@@ -19,12 +19,13 @@ export function scale(of: Job, replicas: number): Action {
   return {
     title: `Scale ${name}`,
     confirm: 'Scale',
+    text: 'Removed replicas keep their named volumes. Data is not copied to new replicas.',
     needs: 'control:job',
     fields: [{ name: 'replicas', label: 'Replicas', value: String(replicas), kind: 'number' }],
     command: ({ replicas }) => `orch scale ${name}=${replicas}`,
     run: async ({ replicas }) => {
-      await change('PUT', of, 'scale', { replicas: Number(replicas) });
-      return `${name} scaled to ${replicas}`;
+      const { warnings = [] } = await change('PUT', of, 'scale', { replicas: Number(replicas) });
+      return [`${name} scaled to ${replicas}`, ...warnings].join('. Warning: ');
     },
   };
 }
@@ -34,7 +35,7 @@ export function restart(of: Job): Action {
   return {
     title: `Restart ${name}`,
     confirm: 'Restart',
-    text: 'Replaces all replicas, a few at a time. A stopped job is started again.',
+    text: 'Replaces all replicas, a few at a time. Named volumes keep their data; files outside of volumes are lost. A stopped job is started again.',
     needs: 'control:job',
     command: () => `orch restart ${name}`,
     run: async () => `${name} restarts as version ${(await change('POST', of, 'restart')).version}`,
@@ -47,7 +48,7 @@ export function rollback(of: Job, version?: number): Action {
   return {
     title: `Roll back ${name}`,
     confirm: 'Roll back',
-    text: `Replaces all replicas with ${to}.`,
+    text: `Replaces all replicas with ${to}. Data in volumes is not rolled back.`,
     needs: 'control:job',
     command: () => `orch rollback ${name}${version === undefined ? '' : ` --to ${version}`}`,
     run: async () => {
@@ -64,10 +65,17 @@ export function stop(of: Job, framework = false): Action {
     confirm: 'Stop',
     text: framework
       ? 'Stops all tasks and removes the framework. It cannot subscribe with its ID again.'
-      : 'Stops all replicas. A stopped job can be started again, unless it is deleted.',
+      : 'Stops all replicas. A stopped job can be started again, unless it is deleted. Named volumes keep their data either way.',
     needs: 'write:job',
     danger: true,
-    fields: [{ name: 'purge', label: 'Delete the job and its history', value: '', kind: 'check' }],
+    fields: [
+      {
+        name: 'purge',
+        label: 'Delete the job, its history and its anonymous volumes',
+        value: '',
+        kind: 'check',
+      },
+    ],
     command: ({ purge }) => `orch stop ${name}${purge ? ' --purge' : ''}`,
     run: async ({ purge }) => {
       const query = { project: of.project, purge: purge ? true : undefined };
@@ -87,7 +95,11 @@ const DEPLOYMENT: Record<Verb, [string, string, string]> = {
   ],
   pause: ['Pause', 'No more replicas are replaced until it is resumed.', 'paused'],
   resume: ['Resume', 'Continues the deployment.', 'resumed'],
-  abort: ['Abort', 'Ends the deployment and reverts to the last healthy version.', 'aborted'],
+  abort: [
+    'Abort',
+    'Ends the deployment and reverts to the last healthy version. Data in volumes is not reverted.',
+    'aborted',
+  ],
 };
 
 export function deploy(deployment: Schemas['DeploymentRow'], verb: Verb): Action {
@@ -141,7 +153,7 @@ export function drain(node: string): Action {
   return {
     title: `Drain ${node}`,
     confirm: 'Drain',
-    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it. Those whose named volume does not move stay, and stop at the deadline.',
+    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it. A replica with a named volume stays unless the volume moves too, and stops at the deadline. Anonymous volumes are left behind.',
     needs: 'write:node',
     fields: [
       { name: 'deadline', label: 'Deadline', value: '', hint: 'for example 10m; empty: none' },
@@ -183,7 +195,7 @@ export function removeNode(node: string): Action {
   return {
     title: `Remove ${node}`,
     confirm: 'Remove',
-    text: 'For a node that will not come back. Its replicas are placed elsewhere. Those with a named volume wait until you restore or reset it.',
+    text: 'For a node that will not come back. Its replicas are placed elsewhere, but its data is not: those with a named volume wait until you restore or reset it.',
     needs: 'write:node',
     danger: true,
     command: () => `orch node remove ${node}`,
@@ -198,7 +210,7 @@ export function revokeNode(node: string): Action {
   return {
     title: `Revoke ${node}`,
     confirm: 'Revoke',
-    text: "Refuses the node's certificate at once. Its replicas count as lost and are replaced.",
+    text: "Refuses the node's certificate at once. Its replicas count as lost and are replaced; those with a named volume wait for their data.",
     needs: 'write:token',
     danger: true,
     command: () => `orch node revoke ${node}`,

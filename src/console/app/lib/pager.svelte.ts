@@ -16,6 +16,8 @@ export class LogPager {
   loading = $state(true);
   /** What could not be read, for example an unreachable node. */
   notes = $state.raw<string[]>([]);
+  /** Output that no longer exists, for example that of a reinstalled host. */
+  gone = $state.raw<string[]>([]);
   problem = $state('');
   /** Whether the view stays at the newest line. Otherwise new lines never displace old ones. */
   atEnd = $state(true);
@@ -39,6 +41,7 @@ export class LogPager {
     this.#requests = new AbortController();
     this.lines = [];
     this.notes = [];
+    this.gone = [];
     this.earlier = this.later = false;
     this.atEnd = at === 'end';
     await this.#load(async () => {
@@ -99,8 +102,9 @@ export class LogPager {
 
   /** Records the notices of a chunk, and returns its output. */
   #output(chunk: LogLine[]): LogLine[] {
-    return chunk.filter(({ note, error, omitted }) => {
-      if (error) this.problem = error;
+    return chunk.filter(({ note, error, omitted, gone }) => {
+      if (gone) this.gone = [...new Set([...this.gone, error ?? note ?? ''])];
+      else if (error) this.problem = error;
       else if (note && !omitted && !this.notes.includes(note)) this.notes = [...this.notes, note];
       return !note && !error;
     });

@@ -7,6 +7,9 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
+        Features: {
+            unused: string[];
+        };
         /** @description Aborts a deployment. */
         AbortRequest: {
             /** @description Whether to revert to the last healthy version [default: true]. */
@@ -2048,6 +2051,9 @@ export interface components {
         };
         /** @description A job. */
         JobView: {
+            images?: string[];
+            mounts?: string[];
+            dns_name?: string | null;
             /** @description The addresses of its ready replicas. */
             endpoints: components["schemas"]["Endpoint"][];
             /** @description What to do next. */
@@ -2154,6 +2160,7 @@ export interface components {
          *     `stream`.
          */
         LogLine: {
+            gone?: boolean;
             /** @description Its timestamp: RFC 3339 with nanoseconds. */
             at?: string;
             /** @description With `before` or `after`: it is near a match, and does not match itself. */
@@ -2229,6 +2236,8 @@ export interface components {
         };
         /** @description A page, or with `search` a section that was found. */
         ManualRow: {
+            part: string;
+            aliases: string[];
             /** @description The page's name, as `orch help` takes it. */
             page: string;
             /** @description The section's heading. */
@@ -6673,6 +6682,7 @@ export interface components {
         };
         /** @description A volume on one node. */
         VolumeRow: {
+            used_by_runs?: boolean;
             /** @description Whether a container mounts it, or a job that is not stopped needs it. */
             in_use: boolean;
             /** @description Its name in the engine. */

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import {
   age,
+  axisTime,
   bytes,
   cores,
   count,
@@ -17,6 +18,11 @@ import {
 } from './words';
 
 vi.stubEnv('TZ', 'Europe/Berlin');
+
+test('a date on a time axis does not look like a time', () => {
+  const midnight = Date.parse('2026-12-29T23:00:00Z') / 1000;
+  expect([midnight - 3600, midnight].map((at) => axisTime(at, 3600))).toEqual(['23:00', 'Dec 30']);
+});
 
 test('numbers are written as by the command line', () => {
   const now = Date.parse('2026-12-01T12:00:00Z');

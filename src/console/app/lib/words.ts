@@ -128,6 +128,13 @@ export function clock(at: string | number, now: number): string {
   return date + time.toLocaleTimeString('sv');
 }
 
+/** A tick of a time axis: the time of day; at midnight the date, `Dec 30`. */
+export function axisTime(seconds: number, step: number): string {
+  const at = new Date(seconds * 1000);
+  const time = at.toLocaleTimeString('sv').slice(0, step < 60 ? 8 : 5);
+  return time === '00:00' ? at.toLocaleDateString('en', { month: 'short', day: 'numeric' }) : time;
+}
+
 const DAY_MS = 86_400_000;
 /** RFC 3339, or a time of day in UTC with or without a date; not as the value of a command's flag. */
 const TIMES =

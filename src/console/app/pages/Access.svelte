@@ -42,7 +42,7 @@
     <p class="callout">
       This cluster checks no tokens: it runs with <code>--insecure</code> or as
       <code>orch dev</code>. Anyone who reaches its ports controls it. See
-      <a href="/ui/manual/security">how to secure a cluster</a>.
+      <a href="/ui/manual/security#make-a-running-cluster-secure">how to secure a cluster</a>.
     </p>
   {/if}
   {#if tokens}

@@ -129,21 +129,48 @@
           {status.source.warning}
         </p>
       {/if}
-      {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
-        <p>
-          <span class="quiet">Port {port} is exposed at</span> <code>{places.join(', ')}</code>
-          {#if rules?.length}<span class="quiet">with {rules.join(', ')}</span>{/if}
-        </p>
-        {#each problems ?? [] as problem, index (index)}<p class="callout">{problem}</p>{/each}
-      {/each}
-      {#each status.volumes ?? [] as { name, node, status: state, last_backup_at }, index (index)}
-        <p>
-          <a href="/ui/volumes?find={encodeURIComponent(name)}">Volume {name}</a>
-          <span class="quiet">
-            on {node}, {state.replace('_', ' ')}, last backup: {backupAge(now.ms, last_backup_at)}
-          </span>
-        </p>
-      {/each}
+      {#if !tab && view.data}
+        {@const { images = [], mounts = [], dns_name } = view.data}
+        <dl class="facts">
+          {#if images.length > 0}<dt>Image</dt>
+            <dd><code>{images.join(', ')}</code></dd>{/if}
+          {#if mounts.length > 0}
+            <dt>Volumes</dt>
+            <dd>
+              <code>{mounts.join(', ')}</code>
+              {#each status.volumes ?? [] as { name, node, status: state, last_backup_at }, index (index)}
+                <p>
+                  <a href="/ui/volumes?find={encodeURIComponent(name)}">{name}</a>
+                  <span class="quiet">
+                    on {node}, {state.replace('_', ' ')}, last backup: {backupAge(
+                      now.ms,
+                      last_backup_at,
+                    )}
+                  </span>
+                </p>
+              {/each}
+            </dd>
+          {/if}
+          {#if dns_name || status.exposed}
+            <dt>Addresses</dt>
+            <dd>
+              {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
+                <p>
+                  <code>{places.join(', ')}</code>
+                  <span class="quiet">at the proxies, for port {port}</span>
+                  {#if rules?.length}<span class="quiet">with {rules.join(', ')}</span>{/if}
+                </p>
+                {#each problems ?? [] as problem, index (index)}<p class="callout">
+                    {problem}
+                  </p>{/each}
+              {/each}
+              {#if dns_name}<p>
+                  <code>{dns_name}</code> <span class="quiet">in the cluster's DNS</span>
+                </p>{/if}
+            </dd>
+          {/if}
+        </dl>
+      {/if}
       {#each status.warnings ?? [] as warning, index (index)}
         <p class="callout">Warning: {localTimes(warning)}</p>
       {/each}

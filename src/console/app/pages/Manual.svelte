@@ -52,16 +52,21 @@
       value={search}
       oninput={(event) => choose({ search: event.currentTarget.value })}
     />
-    <ul class="card">
-      {#each list as row, at (at)}
-        <li>
-          <a href="/ui/manual/{row.page}">{row.title}</a>
-          <span class="quiet">{row.section ?? row.summary}</span>
-        </li>
-      {:else}
-        <li class="quiet">{search ? 'Nothing has these words.' : ''}</li>
-      {/each}
-    </ul>
+    {#each new Set(list.map((row) => row.part)) as part (part)}
+      <section class="card stack tight" aria-label={part}>
+        <h2>{part}</h2>
+        <ul>
+          {#each list.filter((row) => row.part === part) as row, at (at)}
+            <li>
+              <a href="/ui/manual/{row.page}">{row.title}</a>
+              <span class="quiet">{row.section ?? row.summary}</span>
+            </li>
+          {/each}
+        </ul>
+      </section>
+    {:else}
+      <p class="quiet">{search ? 'Nothing has these words.' : ''}</p>
+    {/each}
   </div>
 {/if}
 
@@ -72,12 +77,13 @@
   ul {
     list-style: none;
     margin: 0;
+    padding: 0;
   }
   li {
     display: grid;
-    grid-template-columns: minmax(140px, 240px) minmax(0, 1fr);
+    grid-template-columns: minmax(140px, 320px) minmax(0, 1fr);
     gap: 14px;
-    padding: 6px 0;
+    padding: 3px 0;
   }
   article {
     max-width: 820px;
@@ -87,6 +93,7 @@
   article :global(h2),
   article :global(h3) {
     margin: 28px 0 8px;
+    scroll-margin-top: 64px;
   }
   article :global(h2) {
     font-size: 18px;

@@ -11,7 +11,6 @@
   import Bar from '../parts/Bar.svelte';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
-  import Pools from '../parts/Pools.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
 
@@ -78,7 +77,6 @@
           />
         </div>{/each}
     </div>
-    <Pools />
     <Table
       label="Nodes"
       {rows}

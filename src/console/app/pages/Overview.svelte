@@ -114,7 +114,7 @@
           <p>No node has joined yet. This prints the command for one:</p>
           <p><Command text="orch token join --role agent" /></p>
         {/if}
-        <p><a href="/ui/manual/start">The first five minutes</a></p>
+        <p><a href="/ui/manual/tutorial">Tutorial: your first application</a></p>
       </div>
     {/if}
 

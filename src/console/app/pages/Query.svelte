@@ -134,7 +134,9 @@
       {/each}
     </div>
   {/if}
-  <p class="quiet">The manual lists <a href="/ui/manual/monitoring">what is measured</a>.</p>
+  <p class="quiet">
+    The manual lists <a href="/ui/manual/metrics#what-is-measured">what is measured</a>.
+  </p>
 </div>
 
 <style>

@@ -12,7 +12,7 @@ ports: { http: 80 }
 <div class="stack">
   <h1 tabindex="-1">Run a job</h1>
   <p class="quiet">
-    All keys are in <a href="/ui/manual/jobs">the manual</a>. Several jobs are separated by
+    All keys are in <a href="/ui/manual/job-file">the manual</a>. Several jobs are separated by
     <code>---</code>.
     {#if session.project}A job that names no project runs in {session.project}.{/if}
   </p>

@@ -81,10 +81,10 @@
       return warning ?? `${name} reset on ${node}`;
     },
   });
-  const remove = ({ name, node, project, process }: Row): Action => ({
+  const remove = ({ name, node, project, process, used_by }: Row): Action => ({
     title: `Remove ${name} on ${node}`,
     confirm: 'Remove',
-    text: "Removes the volume with its data. This can't be undone.",
+    text: `Removes the volume with its data${used_by.length ? `, which belongs to ${used_by.join(', ')}` : ''}. This can't be undone.`,
     needs: 'write:job',
     danger: true,
     command: () => `orch volume rm ${quoted(name)}${flags({ project, node })}`,
@@ -137,7 +137,7 @@
           { title: 'Volume', value: (row) => row.name },
           { title: 'Project', value: (row) => row.project, wide: true },
           { title: 'Node', value: (row) => row.node },
-          { title: 'State', value: (row) => Number(row.in_use), wide: true },
+          { title: 'State', value: (row) => Number(row.used_by_runs ?? row.in_use), wide: true },
           { title: 'Jobs', wide: true },
           { title: 'Last backup', value: (row) => row.record?.last_backup_at ?? '', wide: true },
           { title: 'Size', value: (row) => row.size ?? -1, number: true, wide: true },
@@ -166,6 +166,8 @@
               <State word="lost" text={row.record.status.replace('_', ' ')} />
             {:else if row.record && isInactive(row)}
               <State word={row.record.status} />
+            {:else if row.used_by_runs}
+              <State word="active" text="used by runs" />
             {:else}
               <State
                 word={row.in_use ? 'active' : 'inactive'}
@@ -189,7 +191,7 @@
             {:else if !isInactive(row) || row.record?.status === 'outdated'}
               <ActionButton action={save(row)} text="Download" />
             {/if}
-            {#if !row.in_use && !isIncomplete}
+            {#if !row.in_use && !row.used_by_runs && !isIncomplete}
               <ActionButton action={remove(row)} text="Remove" />
             {/if}
           </td>

@@ -7,7 +7,7 @@
 <section class="stack tight">
   <div class="row apart">
     <h2>From a shell</h2>
-    <a href="/ui/manual/{manual}">Manual: {manual}</a>
+    <a href="/ui/manual/{manual}">Manual: {manual.split('#')[0]}</a>
   </div>
   <dl>
     {#each Object.entries(commands) as [what, text] (what)}

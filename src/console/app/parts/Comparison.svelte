@@ -98,7 +98,7 @@
     <p class="quiet">
       Hours are as used; waste is reserved and not used. A trend is the change of use per week, and
       needs 4 days of measurements.
-      {#if !priced}Set <a href="/ui/manual/projects">prices</a> to see costs.{/if}
+      {#if !priced}Set <a href="/ui/manual/projects#usage-and-costs">prices</a> to see costs.{/if}
     </p>
   {/snippet}
 </Loaded>

@@ -20,6 +20,8 @@
     secrets: 'M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2M8 10v1',
     tree: 'M2 2h5v3H2zM9 6.5h5v3H9zM9 11.5h5v3H9zM4.5 5v8H9M4.5 8H9',
     nodes: 'M4 4h8v8H4zM6.5 1.5V4m3-2.5V4m-3 8v2.5m3-2.5v2.5M1.5 6.5H4m-2.5 3H4m8-3h2.5M12 9.5h2.5',
+    pools: 'M8 2l6.5 3L8 8 1.5 5zM1.5 8 8 11l6.5-3M1.5 11 8 14l6.5-3',
+    policies: 'M3 1.5h10v13H3zM5.5 5h5M5.5 10 7 11.5 10.5 8',
     servers: 'M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1m-1 7h1',
     networks: 'M6 2h4v3H6zM2 11h4v3H2zM10 11h4v3h-4zM8 5v3M4 11V8h8v3',
     proxies: 'M1.5 8H6l3-4h5m-2-2 2 2-2 2M6 8l3 4h5m-2-2 2 2-2 2',

@@ -193,6 +193,12 @@
       {#each pager.notes as note (note)}<p>{note}</p>{/each}
     </div>
   {/if}
+  {#if pager.gone.length > 0}
+    <details class="quiet">
+      <summary>Some earlier output no longer exists</summary>
+      {#each pager.gone as why (why)}<p>{why}</p>{/each}
+    </details>
+  {/if}
   <div class="card">
     <div class="row bar">
       {#if focusAt}<a href={changed({ around: '' })}>

@@ -1,10 +1,14 @@
-<!-- The pages by group. Links keep the project and the time range. -->
+<!-- The pages by group; those of unused features under More. Links keep the project and the time range. -->
 <script lang="ts">
+  import { type Schemas, get } from '../lib/api';
   import { kept, place } from '../lib/place.svelte';
+  import { Resource } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
   import { projectPath } from '../lib/words';
-  import { menu, withRange } from '../pages';
+  import { type Page, menu, withRange } from '../pages';
   import Icon from './Icon.svelte';
+
+  const POLL_MS = 15_000;
 
   /** `open` counts in narrow windows only. */
   let { open = $bindable() }: { open: boolean } = $props();
@@ -13,8 +17,20 @@
   const current = $derived(
     [project, ...groups.flatMap(([, pages]) => pages.map(({ path }) => path))].find(
       (path) => path && `${place.path}/`.startsWith(`${path}/`),
-    ) ?? (/^\/ui\/(run|terminal)\b/.test(place.path) ? '/ui/jobs' : '/'),
+    ) ??
+      (/^\/ui\/(run|terminal)\b/.test(place.path)
+        ? '/ui/jobs'
+        : place.path.replace(/^\/ui\/?$/, '/')),
   );
+  const features = new Resource(async (signal) => {
+    if (session.may('read:job')) return get<Schemas['Features']>('/v1/features', {}, signal);
+  }, POLL_MS);
+  /** A feature has the name of its page. */
+  const isUnused = ({ path }: Page) =>
+    path !== current &&
+    !project?.startsWith(path) &&
+    features.data?.unused.some((name) => path === `/ui/${name}`);
+  const more = $derived(groups.flatMap(([, pages]) => pages.filter(isUnused)));
   const link = (path: string) => ({
     href: kept(withRange(path)),
     'aria-current': path === current ? ('page' as const) : undefined,
@@ -22,20 +38,33 @@
   });
 </script>
 
+{#snippet links(pages: Page[])}
+  {#each pages as { title, path, icon } (path)}
+    <a {...link(path)}>
+      {#if icon}<Icon name={icon} />{/if}{title}
+    </a>
+    {#if path === '/ui/projects' && project}
+      <a class="below" {...link(project)}>{session.project}</a>
+    {/if}
+  {/each}
+{/snippet}
+
 <nav class:open aria-label="Pages">
   {#each groups as [group, pages] (group)}
-    <div role="group" aria-label={group}>
-      <p aria-hidden="true">{group}</p>
-      {#each pages as { title, path, icon } (path)}
-        <a {...link(path)}>
-          {#if icon}<Icon name={icon} />{/if}{title}
-        </a>
-        {#if path === '/ui/projects' && project}
-          <a class="below" {...link(project)}>{session.project}</a>
-        {/if}
-      {/each}
-    </div>
+    {@const shown = pages.filter((page) => !isUnused(page))}
+    {#if shown.length > 0}
+      <div role="group" aria-label={group}>
+        <p aria-hidden="true">{group}</p>
+        {@render links(shown)}
+      </div>
+    {/if}
   {/each}
+  {#if more.length > 0}
+    <details>
+      <summary>More</summary>
+      {@render links(more)}
+    </details>
+  {/if}
 </nav>
 
 <style>
@@ -85,6 +114,20 @@
     background: color-mix(in srgb, var(--link) 12%, var(--card));
     color: var(--link);
     font-weight: 500;
+  }
+  summary {
+    padding: 4px 14px;
+    color: var(--quiet);
+    cursor: pointer;
+  }
+  @media (max-height: 860px) {
+    nav {
+      gap: 6px;
+      padding-block: 8px;
+    }
+    a {
+      padding-block: 1.5px;
+    }
   }
   @media (max-width: 760px) {
     nav {

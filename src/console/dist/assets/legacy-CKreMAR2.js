@@ -1,0 +1,1 @@
+import{Dn as e}from"./index-BhR3p5eU.js";e();

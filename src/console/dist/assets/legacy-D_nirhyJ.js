@@ -1,1 +1,0 @@
-import{Sn as e}from"./index-DNtj8kpf.js";e();
