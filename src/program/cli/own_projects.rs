@@ -15,7 +15,7 @@ use crate::view::query::ListJobs;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const JOBS_SHOWN: usize = 5;
 
-/// Makes the caller's project the default. Errors are left to the command itself, which may need no
+/// Makes the caller's only project the default. Errors are left to the command, which may need no
 /// server: such a caller can do nothing in `default`.
 pub(crate) async fn select(context: &Context) {
     if !target::lacks_project() || !context.client.may_authenticate() {
@@ -24,9 +24,9 @@ pub(crate) async fn select(context: &Context) {
     let who = context.client.json(ApiCall::get(["whoami"]).with_timeout(LOOKUP_TIMEOUT));
     // Enough for two servers that hang.
     let who = tokio::time::timeout(3 * LOOKUP_TIMEOUT, who).await;
-    let Ok(Ok(Whoami { default_project: Some(own), member_of, .. })) = who else { return };
+    let Ok(Ok(Whoami { default_project: Some(own), .. })) = who else { return };
     if let Ok(project) = own.parse() {
-        target::set_own_project(project, member_of.keys().all(|one| *one == own));
+        target::set_only_project(project);
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) struct ProjectFlag {
 /// The project of the context or the token, for commands without `--project` and `ORCH_PROJECT`.
 static PROJECT: OnceLock<ProjectName> = OnceLock::new();
 
-/// The same, if the caller has no other project.
+/// The caller's only project, which Compose files use too.
 static ONLY_PROJECT: OnceLock<ProjectName> = OnceLock::new();
 
 /// Where the value of `--project` comes from; not set for a command without that flag.
@@ -38,17 +38,14 @@ pub(super) fn record_source(mut command: &clap::Command, mut matches: &clap::Arg
     }
 }
 
-/// Whether the command takes a project, and neither flag, variable nor context names one.
+/// Whether the command takes `--project`, and the command line has none.
 pub(super) fn lacks_project() -> bool {
-    SOURCE.get() == Some(&None) && PROJECT.get().is_none()
+    SOURCE.get().is_some_and(|source| *source != Some(ValueSource::CommandLine))
 }
 
-/// Sets the caller's project, once for the whole process.
-pub(super) fn set_own_project(project: ProjectName, is_only: bool) {
-    if is_only {
-        ONLY_PROJECT.get_or_init(|| project.clone());
-    }
-    set_project(project);
+/// Sets the caller's only project, once for the whole process.
+pub(super) fn set_only_project(project: ProjectName) {
+    set_project(ONLY_PROJECT.get_or_init(|| project).clone());
 }
 
 pub(super) fn only_project() -> Option<ProjectName> {

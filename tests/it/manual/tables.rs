@@ -92,7 +92,7 @@ fn commands(command: &Command, path: &str, rows: &mut Vec<[String; 2]>) {
 }
 
 fn settings(root: &Command, name: &str) -> String {
-    let flags = |name| root.find_subcommand(name).unwrap().get_arguments();
+    let flags = |name: &str| root.find_subcommand(name).unwrap().get_arguments();
     let same = |one: &Arg, other: &Arg| {
         (one.get_long(), one.get_help(), one.get_default_values())
             == (other.get_long(), other.get_help(), other.get_default_values())

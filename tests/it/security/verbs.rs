@@ -78,6 +78,10 @@ fn a_token_of_one_project_needs_no_flag() {
         admin(&format!("{verb} db")).code(3).says(&["in project default; did you mean shop/db?"]);
     }
 
+    anna("stop --all --wait").ok();
+    anna("jobs rm --all --wait").ok();
+    anna("jobs").ok().says(&["no jobs"]);
+
     // What she can't read is not named.
     cluster.submit("job: own\nimage: x:1\nports: [80]\n").ok().says(&["add replicas: 1"]);
     assert!(!anna("status own").code(3).stderr.contains("default"));

@@ -35,7 +35,7 @@ pub(crate) async fn run(args: JobsArgs, context: &Context) -> Outcome {
         JobsVerb::Status(args) => status::run(args, context).await,
         JobsVerb::Put(args) => run::run(*args, context).await,
         JobsVerb::Rm(mut args) => {
-            args.purge = true;
+            (args.purge, args.with_ended) = (true, true);
             stop::run(args, context).await
         }
     }

@@ -49,6 +49,9 @@ pub(crate) struct StopArgs {
     /// Delete the job and its history when its replicas have stopped
     #[arg(long)]
     pub(super) purge: bool,
+    /// Whether `--all` includes the jobs that have ended.
+    #[arg(skip)]
+    pub(super) with_ended: bool,
     /// Wait until the replicas have stopped
     #[arg(long, short)]
     wait: bool,
@@ -60,8 +63,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
     let mut changed = Vec::new();
     let mut ids = Vec::new();
-    let asked = if args.all {
-        running_in(&args.project.project().cloned().unwrap_or_default(), context).await?
+    let project = args.project.project().cloned().unwrap_or_default();
+    let asked = if args.all && args.with_ended {
+        jobs_in(&project, |_| true, context).await?.into_iter().map(|(id, _)| id).collect()
+    } else if args.all {
+        running_in(&project, context).await?
     } else if !args.file.is_empty() {
         of_files(&args, context).await?
     } else {

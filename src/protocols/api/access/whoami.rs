@@ -48,9 +48,11 @@ pub(crate) async fn whoami(
     let default = ProjectName::default();
     let lacks_default =
         !Permission::all().any(|one| one.is_in_project() && caller.may_some(one, Some(&default)));
-    let only = projects.first().copied().filter(|_| projects.len() == 1);
+    let only = project
+        .or(projects.first().copied())
+        .filter(|first| projects.iter().all(|one| one == first));
     Ok(Json(Whoami {
-        default_project: project.or(only).filter(|_| lacks_default).map(ToString::to_string),
+        default_project: only.filter(|_| lacks_default).map(ToString::to_string),
         name: caller.name().to_owned(),
         role: token.map_or(Some(Role::Admin), |token| token.role).map(|role| role.to_string()),
         project: project.map(ToString::to_string),
