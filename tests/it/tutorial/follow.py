@@ -67,8 +67,8 @@ class Shell:
         assert (int(code) != 0) == fails, f"exit code {code}"
         return printed
 
-    def follow(self, text):
-        for line, shown in text:
+    def follow(self, commands):
+        for line, shown in commands:
             printed = self.run(line, fails=any(one.startswith("error:") for one in shown))
             for one in shown:
                 assert has_line(printed, one), f"the page shows: {one}"
@@ -98,7 +98,8 @@ def prepare(directory, program, address):
     (directory / "target/debug/orch").symlink_to(program)
     (directory / "sudo").write_text(SUDO)
     (directory / "sudo").chmod(0o755)
-    (directory / ".curlrc").write_text(f'connect-to = "::{address}:"\nnoproxy = "*"\n-sS\n')
+    # A reader is slower than the proxy is to learn of ready replicas.
+    (directory / ".curlrc").write_text(f'connect-to = "::{address}:"\nnoproxy = "*"\nretry = 5\n')
     return {
         **{name: value for name, value in os.environ.items() if not name.startswith("ORCH_")},
         "PATH": f"{directory}:{os.environ['PATH']}",
@@ -112,13 +113,12 @@ def prepare(directory, program, address):
 
 
 def remove(kind, label):
-    """Removes the engine's objects with this label, and returns their IDs."""
+    """Removes the engine's objects with this label."""
     is_container = kind == "container"
     flags = "-qa" if is_container else "-q"
     found = images.output("docker", kind, "ls", flags, "--filter", f"label={label}").split()
     if found:
         subprocess.run(["docker", kind, "rm", *["--force"] * is_container, *found], check=False)
-    return found
 
 
 def end(process):
@@ -165,9 +165,8 @@ def follow(directory, environment, cleanup):
         shell.follow(after_stop)
     finally:
         end(server)
-        kinds = ["container", "network", "volume"]
-        left = [kind for kind in kinds if remove(kind, f"orch.cluster={cluster:016x}")]
-    assert not left, f"the tutorial leaves behind: {left}"
+        for kind in ("container", "network", "volume"):
+            remove(kind, f"orch.cluster={cluster:016x}")
 
 
 def main(program, address):

@@ -7,7 +7,6 @@ import gzip
 import io
 import re
 import subprocess
-import sysconfig
 import tarfile
 from pathlib import Path
 
@@ -21,11 +20,21 @@ if [ "$(id -u)" = 0 ]; then
   exec start-stop-daemon -S -c postgres -p /none -x "$0"
 fi
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
-  initdb --no-sync --encoding UTF8 --pwfile "$POSTGRES_PASSWORD_FILE"
+  initdb --no-sync --wal-segsize 1 --encoding UTF8 --pwfile "$POSTGRES_PASSWORD_FILE"
   echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
+  # The templates would only make the backup slower.
+  rm -r "$PGDATA"/base/[14]/[0-9]*
   cat /docker-entrypoint-initdb.d/*.sql | postgres --single -F postgres
 fi
-exec postgres -h '*' -c jit=off
+exec postgres -h '*' -c jit=off -c autovacuum=off
+"""
+
+# Prints the files of the modules that the application needs.
+PYTHON_MODULES = """
+import contextlib, decimal, encodings.idna, encodings.latin_1, http.server, pathlib, psycopg2
+import signal, sys, traceback
+for module in list(sys.modules.values()):
+    print(getattr(module, "__file__", ""), getattr(module, "__cached__", ""))
 """
 
 
@@ -87,11 +96,13 @@ def python():
     """It has the driver already, and a pip that does nothing."""
     driver = Path("/usr/lib/python3/dist-packages/psycopg2")
     assert driver.exists(), "psycopg2 is missing; as root: apt-get install python3-psycopg2"
-    library = Path(sysconfig.get_path("stdlib"))
+    loaded = map(Path, output("/usr/bin/python3", "-I", "-c", PYTHON_MODULES).split())
+    files = {path for path in loaded if path.is_file()}
+    compiled = {path for path in files if path.suffix == ".so"}
     make(
         "python:3.13-slim",
-        [*library.rglob("*.py"), *driver.glob("*.py")],
-        ["/usr/bin/python3", *library.glob("lib-dynload/*.so"), *driver.glob("*.so")],
+        files - compiled,
+        ["/usr/bin/python3", *compiled],
         {"bin/pip": "#!/bin/sh\n"},
         ["ENV PATH=/usr/bin:/bin"],
     )
