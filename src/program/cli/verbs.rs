@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 
 use clap::{Command, CommandFactory as _};
-use serde::de::IgnoredAny;
 
 use crate::client::ApiCall;
 use crate::command::Cli;
@@ -35,7 +34,7 @@ pub(crate) fn says_create(args: &[OsString]) -> bool {
 
 /// Whether a read finds something. A read that fails otherwise is an error, not an absence.
 pub(crate) async fn is_found(read: ApiCall, context: &Context) -> Result<bool, Failure> {
-    match context.client.json::<IgnoredAny>(read).await {
+    match context.client.send(read).await {
         Err(failure) if failure.exit == Exit::NOT_FOUND => Ok(false),
         other => other.map(|_| true),
     }

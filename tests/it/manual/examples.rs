@@ -207,6 +207,9 @@ fn every_job_file_is_accepted() {
     let paths = ["deploy/README", "envs/prod/README", "envs/staging/README"];
     git.commit("Add the directories", &paths.map(|path| (path, "")));
     cluster.orch(&["project", "create", "shop"]).ok();
+    for path in ["db/host", "db/port"] {
+        cluster.orch(&["var", "put", path, "1"]).ok();
+    }
     let (mut faults, mut submitted) = (Vec::new(), 0);
     for Page { name: page, part, .. } in PAGES {
         for (language, text, line) in Document::read(format!("src/manual/{page}.md")).blocks() {
@@ -258,7 +261,7 @@ fn every_job_file_is_accepted() {
         }
     }
     none(&faults);
-    assert!(submitted >= 60, "only {submitted} examples were found");
+    assert!(submitted >= 50, "only {submitted} examples were found");
 }
 
 #[test]

@@ -7,9 +7,6 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
-        Features: {
-            unused: string[];
-        };
         /** @description Aborts a deployment. */
         AbortRequest: {
             /** @description Whether to revert to the last healthy version [default: true]. */
@@ -1570,6 +1567,15 @@ export interface components {
              */
             version?: number;
         };
+        /** @description The use of optional features. */
+        Features: {
+            /**
+             * @description Those that are known to be unused, of `networks`, `policies`, `pools`, `projects`, `proxies`,
+             *     `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and `zookeeper`. One that the
+             *     caller may not read is never listed.
+             */
+            unused: string[];
+        };
         /** @description A changed field. */
         FieldChange: {
             /** @description The new value; absent if the field was removed. */
@@ -2051,11 +2057,14 @@ export interface components {
         };
         /** @description A job. */
         JobView: {
-            images?: string[];
-            mounts?: string[];
+            /** @description The name of a service or system job in the cluster's DNS. */
             dns_name?: string | null;
             /** @description The addresses of its ready replicas. */
             endpoints: components["schemas"]["Endpoint"][];
+            /** @description The images of its tasks and steps, as the job file names them. */
+            images?: string[];
+            /** @description The named volumes and host paths that they mount, as `SOURCE:TARGET` or `SOURCE:TARGET:ro`. */
+            mounts?: string[];
             /** @description What to do next. */
             next_steps: components["schemas"]["NextStep"][];
             /** @description By allocation, or `unplaced.INDEX`. */
@@ -2160,7 +2169,6 @@ export interface components {
          *     `stream`.
          */
         LogLine: {
-            gone?: boolean;
             /** @description Its timestamp: RFC 3339 with nanoseconds. */
             at?: string;
             /** @description With `before` or `after`: it is near a match, and does not match itself. */
@@ -2169,6 +2177,8 @@ export interface components {
             error?: string | null;
             /** @description With `before` or `after`: lines of its task were skipped before it. */
             gap?: boolean;
+            /** @description With `note` or `error`: the output no longer exists, so that another attempt does not help. */
+            gone?: boolean;
             /** @description The allocation. */
             id?: string;
             /**
@@ -2236,10 +2246,12 @@ export interface components {
         };
         /** @description A page, or with `search` a section that was found. */
         ManualRow: {
-            part: string;
-            aliases: string[];
+            /** @description Other names of the page. */
+            aliases?: string[];
             /** @description The page's name, as `orch help` takes it. */
             page: string;
+            /** @description The part of the manual that has the page. */
+            part?: string;
             /** @description The section's heading. */
             section?: string | null;
             /** @description The page's one-sentence summary. */
@@ -6682,8 +6694,7 @@ export interface components {
         };
         /** @description A volume on one node. */
         VolumeRow: {
-            used_by_runs?: boolean;
-            /** @description Whether a container mounts it, or a job that is not stopped needs it. */
+            /** @description Whether a container mounts it, or a job that is not stopped needs it now. */
             in_use: boolean;
             /** @description Its name in the engine. */
             name: string;
@@ -6708,6 +6719,8 @@ export interface components {
             target?: string | null;
             /** @description The jobs that have it on this node, also stopped ones. */
             used_by: string[];
+            /** @description Whether a scheduled job or workflow that is not stopped mounts it in its runs. */
+            used_by_runs?: boolean;
         };
         /** @description A job with replicas that are not placed. */
         WaitingJob: {
@@ -6732,6 +6745,8 @@ export interface components {
         Whoami: {
             /** @description The bindings that apply, for example `deployer to group:sso/ops in project shop`. */
             bindings?: string[];
+            /** @description The project for commands that name none; only for a caller without access to `default`. */
+            default_project?: string | null;
             expires_at?: components["schemas"]["Time"] | null;
             /** @description The user's groups, as subjects. */
             groups?: string[];

@@ -20,6 +20,7 @@ use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::variable::VariablePath;
 use crate::output::format::{age, bytes, job_name};
 use crate::output::{Cell, warn};
+use crate::verbs::{check_new, is_found};
 use crate::view::query::{ListVariables, ReadVariable, WriteVariable};
 use crate::view::variable::{VariableRow, VariableWritten};
 
@@ -167,6 +168,8 @@ pub(crate) async fn run(args: VarArgs, context: &Context) -> Outcome {
             let if_index = if context.only_new { Some(0) } else { if_index };
             let lock = (lock || unlock).then_some(lock);
             let query = WriteVariable { if_index, json, lock, ..write_query(&layer, context)? };
+            let read = ApiCall::get(route(&path)).query(&layer.query(context)?);
+            check_new(format!("variable {path}"), is_found(read, context), context).await?;
             put(&path, &value, &query, context).await?;
         }
         VarVerb::Ls { prefix, layer } => list(prefix, &layer, context).await?,
