@@ -110,7 +110,8 @@ fn the_map_is_moved() {
     let cluster = Cluster::single("process");
     cluster.run("job: web\nreplicas: 2\ncommand: [sleep, '1000']\nstop_grace: 1s\n");
     cluster.run(
-        "job: nightly\ninputs: { code: { type: string } }\n\
+        "job: nightly\ntrigger: { cron: '0 3 29 2 *' }\n\
+         inputs: { code: { type: string, default: '0' } }\n\
          steps: { dump: { run: 'exit ${{ inputs.code }}', volumes: ['dumps:dumps'] } }\n",
     );
     drive(&cluster, "map", &[]);
