@@ -129,48 +129,6 @@
           {status.source.warning}
         </p>
       {/if}
-      {#if !tab && view.data}
-        {@const { images = [], mounts = [], dns_name } = view.data}
-        <dl class="facts">
-          {#if images.length > 0}<dt>Image</dt>
-            <dd><code>{images.join(', ')}</code></dd>{/if}
-          {#if mounts.length > 0}
-            <dt>Volumes</dt>
-            <dd>
-              <code>{mounts.join(', ')}</code>
-              {#each status.volumes ?? [] as { name, node, status: state, last_backup_at }, index (index)}
-                <p>
-                  <a href="/ui/volumes?find={encodeURIComponent(name)}">{name}</a>
-                  <span class="quiet">
-                    on {node}, {state.replace('_', ' ')}, last backup: {backupAge(
-                      now.ms,
-                      last_backup_at,
-                    )}
-                  </span>
-                </p>
-              {/each}
-            </dd>
-          {/if}
-          {#if dns_name || status.exposed}
-            <dt>Addresses</dt>
-            <dd>
-              {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
-                <p>
-                  <code>{places.join(', ')}</code>
-                  <span class="quiet">at the proxies, for port {port}</span>
-                  {#if rules?.length}<span class="quiet">with {rules.join(', ')}</span>{/if}
-                </p>
-                {#each problems ?? [] as problem, index (index)}<p class="callout">
-                    {problem}
-                  </p>{/each}
-              {/each}
-              {#if dns_name}<p>
-                  <code>{dns_name}</code> <span class="quiet">in the cluster's DNS</span>
-                </p>{/if}
-            </dd>
-          {/if}
-        </dl>
-      {/if}
       {#each status.warnings ?? [] as warning, index (index)}
         <p class="callout">Warning: {localTimes(warning)}</p>
       {/each}
@@ -217,6 +175,48 @@
     {:else if tab === 'events'}
       <EventSearch job="{project}/{job}" />
     {:else if status}
+      {@const { images = [], mounts = [], dns_name } = view.data ?? {}}
+      {#if images.length || mounts.length || dns_name || status.exposed}
+        <dl class="card facts">
+          {#if images.length > 0}<dt>Image</dt>
+            <dd><code>{images.join(', ')}</code></dd>{/if}
+          {#if mounts.length > 0}
+            <dt>Volumes</dt>
+            <dd>
+              <code>{mounts.join(', ')}</code>
+              {#each status.volumes ?? [] as { name, node, status: state, last_backup_at }, index (index)}
+                <p>
+                  <a href="/ui/volumes?find={encodeURIComponent(name)}">{name}</a>
+                  <span class="quiet">
+                    on {node}, {state.replace('_', ' ')}, last backup: {backupAge(
+                      now.ms,
+                      last_backup_at,
+                    )}
+                  </span>
+                </p>
+              {/each}
+            </dd>
+          {/if}
+          {#if dns_name || status.exposed}
+            <dt>Addresses</dt>
+            <dd>
+              {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
+                <p>
+                  <code>{places.join(', ')}</code>
+                  <span class="quiet">at the proxies, for port {port}</span>
+                  {#if rules?.length}<span class="quiet">with {rules.join(', ')}</span>{/if}
+                </p>
+                {#each problems ?? [] as problem, index (index)}<p class="callout">
+                    {problem}
+                  </p>{/each}
+              {/each}
+              {#if dns_name}<p>
+                  <code>{dns_name}</code> <span class="quiet">in the cluster's DNS</span>
+                </p>{/if}
+            </dd>
+          {/if}
+        </dl>
+      {/if}
       {#each news as row (row.id)}<div class="card"><Deployment {row} /></div>{/each}
       {#if failures.length > 0}
         <section class="card stack">

@@ -1,1 +1,0 @@
-import{Dn as e}from"./index-BhR3p5eU.js";e();
