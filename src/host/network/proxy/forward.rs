@@ -419,6 +419,10 @@ fn accept_http1<B>(response: &mut Response<B>, may_switch: bool) -> Result<(), A
     } else if switches && !may_switch {
         "it switched protocols without being asked".to_owned()
     } else {
+        if response.status() == StatusCode::NO_CONTENT {
+            // Clients of HTTP/2 refuse a length that the body does not have.
+            response.headers_mut().remove(http::header::CONTENT_LENGTH);
+        }
         headers::rewrite_response(response.headers_mut(), switches);
         return Ok(());
     };
@@ -435,4 +439,19 @@ fn take_request(request: &mut Request<RequestBody>) -> Request<RequestBody> {
         request.headers_mut().clone_from(taken.headers());
     }
     taken
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_without_content_loses_its_length() {
+        for (status, keeps) in [(204, false), (304, true)] {
+            let mut response =
+                Response::builder().status(status).header("content-length", "5").body(()).unwrap();
+            assert!(accept_http1(&mut response, false).is_ok());
+            assert_eq!(response.headers().contains_key("content-length"), keeps);
+        }
+    }
 }
