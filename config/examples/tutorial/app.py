@@ -14,7 +14,7 @@ PASSWORD = Path("/run/secrets/db-password").read_text().strip()
 FORM = '<form method="post"><input name="note"> <button>Add</button></form>\n'
 
 
-def query(statement, *values):
+def query(statement: str, *values: str) -> list[tuple[str]]:
     # The host and the user come from PGHOST and PGUSER.
     with closing(psycopg2.connect(password=PASSWORD)) as db, db, db.cursor() as cursor:
         cursor.execute(statement, values)
@@ -22,7 +22,7 @@ def query(statement, *values):
 
 
 class Notes(BaseHTTPRequestHandler):
-    def do_GET(self):
+    def do_GET(self) -> None:
         rows = query("SELECT note FROM notes ORDER BY id")
         page = (FORM + "".join(f"<p>{escape(note)}</p>\n" for (note,) in rows)).encode()
         self.send_response(200)
@@ -31,10 +31,10 @@ class Notes(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(page)
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         form = parse_qs(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode())
         for note in form.get("note", []):
-            query("INSERT INTO notes (note) VALUES (%s) RETURNING id", note)
+            query("INSERT INTO notes (note) VALUES (%s) RETURNING note", note)
         self.send_response(303)
         self.send_header("Location", "/")
         self.send_header("Content-Length", "0")

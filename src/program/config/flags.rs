@@ -419,7 +419,8 @@ impl NodeFlags {
         agent::Config {
             name,
             name_chosen,
-            data_dir,
+            // Docker mounts only absolute paths.
+            data_dir: std::path::absolute(&data_dir).unwrap_or(data_dir),
             servers,
             runtime: self.runtime,
             class: self.class.clone(),

@@ -130,7 +130,7 @@ async fn create(args: CreateArgs, context: &Context) -> Result<(), Failure> {
     let token = &created.token;
     let ends = match token.expires_at {
         Some(end) => format!("ends {}", until(context.output.now, end)),
-        None => "has no end".to_owned(),
+        None => "does not expire".to_owned(),
     };
     note(&format!("created {}: {}, {ends}", token.name, scope(token)));
     if token.name != ANONYMOUS_TOKEN {
