@@ -61,7 +61,7 @@ const shop = [
   ['search', 8, 'index'],
   ['payment', 2, 'database'],
   ['web', 12, 'cart search'],
-  ['mobile', 5, 'cart search payment'],
+  ['mobile', 5, 'cart search'],
 ].map(([job, replicas, to]) => ({
   job,
   project: 'shop',
