@@ -14,7 +14,7 @@ PASSWORD = Path("/run/secrets/db-password").read_text().strip()
 FORM = '<form method="post"><input name="note"> <button>Add</button></form>\n'
 
 
-def query(statement: str, *values: str) -> list[tuple[str]]:
+def query(statement: str, *values: str) -> list[tuple[str, ...]]:
     # The host and the user come from PGHOST and PGUSER.
     with closing(psycopg2.connect(password=PASSWORD)) as db, db, db.cursor() as cursor:
         cursor.execute(statement, values)

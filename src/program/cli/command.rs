@@ -248,12 +248,7 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
             if verb.is_none_or(|verb| !TAKES_TEXT.contains(&verb)) {
                 without_dashes(&mut error);
             }
-            // The nearest spelling is another action, such as restore for create.
-            if let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand)
-                && verbs::SYNONYMS.concat().contains(&verb.as_str())
-            {
-                error.remove(ContextKind::SuggestedSubcommand);
-            }
+            verbs::suggest(&mut error, verb);
             // Help and the version go to stdout, errors to stderr. A closed pipe is ignored.
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { Exit::USAGE.0 } else { Exit::DONE.0 });

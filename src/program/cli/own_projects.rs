@@ -26,7 +26,7 @@ pub(crate) async fn select(context: &Context) {
     let who = tokio::time::timeout(3 * LOOKUP_TIMEOUT, who).await;
     let Ok(Ok(Whoami { default_project: Some(own), .. })) = who else { return };
     if let Ok(project) = own.parse() {
-        target::set_only_project(project);
+        target::set_project(project);
     }
 }
 

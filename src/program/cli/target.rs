@@ -20,9 +20,6 @@ pub(super) struct ProjectFlag {
 /// The project of the context or the token, for commands without `--project` and `ORCH_PROJECT`.
 static PROJECT: OnceLock<ProjectName> = OnceLock::new();
 
-/// The caller's only project, which Compose files use too.
-static ONLY_PROJECT: OnceLock<ProjectName> = OnceLock::new();
-
 /// Where the value of `--project` comes from; not set for a command without that flag.
 static SOURCE: OnceLock<Option<ValueSource>> = OnceLock::new();
 
@@ -38,21 +35,12 @@ pub(super) fn record_source(mut command: &clap::Command, mut matches: &clap::Arg
     }
 }
 
-/// Whether the command takes `--project`, and the command line has none.
+/// Whether the command takes a project, and neither flag, variable nor context names one.
 pub(super) fn lacks_project() -> bool {
-    SOURCE.get().is_some_and(|source| *source != Some(ValueSource::CommandLine))
+    SOURCE.get() == Some(&None) && PROJECT.get().is_none()
 }
 
-/// Sets the caller's only project, once for the whole process.
-pub(super) fn set_only_project(project: ProjectName) {
-    set_project(ONLY_PROJECT.get_or_init(|| project).clone());
-}
-
-pub(super) fn only_project() -> Option<ProjectName> {
-    ONLY_PROJECT.get().cloned()
-}
-
-/// Sets the selected context's project, once for the whole process.
+/// Sets the default project, once for the whole process.
 pub(super) fn set_project(project: ProjectName) {
     // Fails only if it is set already.
     let _ = PROJECT.set(project);

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Command, CommandFactory as _};
 
 use crate::client::ApiCall;
@@ -9,8 +10,7 @@ use crate::command::Cli;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
 
-pub(crate) const SYNONYMS: [&[&str]; 3] =
-    [&["ls", "list"], &["rm", "remove", "delete"], &["put", "create"]];
+const SYNONYMS: [&[&str]; 3] = [&["ls", "list"], &["rm", "remove", "delete"], &["put", "create"]];
 
 /// Gives each verb those of its synonyms that are no verbs of their own.
 pub(crate) fn with_synonyms(noun: Command) -> Command {
@@ -30,6 +30,25 @@ pub(crate) fn with_synonyms(noun: Command) -> Command {
 /// without the synonyms such a line is not valid.
 pub(crate) fn says_create(args: &[OsString]) -> bool {
     args.iter().any(|word| word == "create") && Cli::command().try_get_matches_from(args).is_err()
+}
+
+/// For a verb of other tools, replaces the nearest spelling, which is another action.
+pub(crate) fn suggest(error: &mut clap::Error, first_word: Option<&str>) {
+    let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand) else {
+        return;
+    };
+    let same = match (verb.as_str(), first_word == Some(verb)) {
+        ("apply" | "up" | "put" | "create", true) => "run",
+        ("down" | "rm" | "remove" | "delete", true) => "stop",
+        ("get" | "ls" | "list", true) => "jobs",
+        (verb, _) => {
+            if SYNONYMS.concat().contains(&verb) {
+                error.remove(ContextKind::SuggestedSubcommand);
+            }
+            return;
+        }
+    };
+    error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![same.to_owned()]));
 }
 
 /// Whether a read finds something. A read that fails otherwise is an error, not an absence.

@@ -328,14 +328,23 @@ impl Caller {
         if permission.kind == Kind::Metrics && project.is_none() && token.project.is_some() {
             place = " in the whole cluster".to_owned();
         }
+        // The new token replaces this one, and most commands need several permissions.
+        let mut kept = String::new();
+        if token.project.as_ref().is_none_or(|own| project == Some(own) && !flag.is_empty()) {
+            let fits = |one: &&Permission| flag.is_empty() || one.is_in_project();
+            kept.extend(token.allow.iter().filter(fits).map(|one| format!(" --allow {one}")));
+            kept.extend(token.role.map(|role| format!(" --role {role}")));
+        }
         let remedy = match token.holder {
             Some(_) => format!("give it with: orch role bind ROLE {}{flag}", self.name),
-            None => format!("create one with: orch token create NAME{flag} --allow {permission}"),
+            None => {
+                format!("create one with: orch token create NAME{flag} --allow {permission}{kept}")
+            }
         };
         let who = describe_token(token);
         let mut detail = format!("{who} lacks {permission}{place}; an administrator can {remedy}");
-        // That is the project of requests that name none.
-        if project == Some(&ProjectName::default()) {
+        // A request that names none has the default project, or that of a Compose file's directory.
+        if project == Some(&ProjectName::default()) || elsewhere.is_some() {
             let mut own = self.own_projects(permission);
             own.retain(|one| self.may_on(permission, Some(one), name));
             if let Some(own) = self.default_project(&own).or(own.first()) {
@@ -420,14 +429,15 @@ mod tests {
         assert_eq!(
             refused.unwrap_err().detail,
             "token ci (role developer, project shop) lacks exec:job; an administrator can create \
-             one with: orch token create NAME --project shop --allow exec:job"
+             one with: orch token create NAME --project shop --allow exec:job --role developer"
         );
         let other = "other".parse().unwrap();
         let refused = caller(Some("admin"), Some("shop"), "").needs(exec, Some(&other));
         assert_eq!(
             refused.unwrap_err().detail,
             "token ci (role admin, project shop) lacks exec:job in project other; an administrator \
-             can create one with: orch token create NAME --project other --allow exec:job"
+             can create one with: orch token create NAME --project other --allow exec:job; or name the \
+             token's own project: --project shop"
         );
         let refused = caller(None, None, "read:job").needs(exec, Some(&other)).unwrap_err();
         assert!(refused.detail.starts_with("token ci lacks exec:job; "), "{}", refused.detail);

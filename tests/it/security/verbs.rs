@@ -46,6 +46,7 @@ fn create_refuses_what_exists_and_put_does_not() {
     orch("alert silence list").ok().says(&["NodeLost"]);
     orch(&format!("alert silence rm {id}")).ok();
     assert!(!orch("volume create v").code(2).stderr.contains("restore"));
+    orch("apply -f a.yaml").code(2).says(&["'run'"]);
 
     let workflow = |name| format!("job: {name}\nsteps: {{ a: {{ run: 'true' }} }}\n");
     cluster.submit(&workflow("nightly")).ok();
@@ -70,10 +71,14 @@ fn a_token_of_one_project_needs_no_flag() {
     anna("stop web").ok();
     assert_eq!(anna("start web -d -o json").ok().json()["changed"], true);
     let refused = anna("port-forward web :80").code(4);
-    assert_eq!(refused.says(&["NAME --project shop --allow exec:job"]).stdout, "");
+    assert_eq!(refused.says(&["NAME --project shop --allow exec:job --role developer"]).stdout, "");
 
     let compose = cluster.job_file("services: { db: { image: 'x:1', x-orch: { exposed: 1 } } }");
-    anna(&format!("run -d {compose}")).ok().says(&["warning: services.db.x-orch.exposed has no"]);
+    // Its directory names another application, whose db must not replace that of shop.
+    anna(&format!("run -d {compose}")).code(4).says(&["own project: --project shop"]);
+    anna(&format!("run -d {compose} -p shop"))
+        .ok()
+        .says(&["warning: services.db.x-orch.exposed has no"]);
     for verb in ["status", "logs", "stop", "restart"] {
         admin(&format!("{verb} db")).code(3).says(&["in project default; did you mean shop/db?"]);
     }

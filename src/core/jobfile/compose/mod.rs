@@ -58,8 +58,6 @@ pub struct ComposeFile {
 pub struct ComposeOptions {
     /// The project [default: as Compose names it].
     pub project: Option<ProjectName>,
-    /// The project in place of the directory's name.
-    pub default_project: Option<ProjectName>,
     /// The active profiles; `*` is all.
     pub profiles: Vec<String>,
     /// The services to run, with those that they depend on [default: all].
@@ -68,7 +66,8 @@ pub struct ComposeOptions {
     pub build: bool,
     /// Whether networks span hosts, also without `x-orch: { spread: true }`.
     pub spread: bool,
-    /// With `project`: the application's own name begins those of its jobs, volumes and networks.
+    /// With `project`: the application keeps its own name, and begins those of its jobs, volumes and
+    /// networks with it.
     pub separate: bool,
     /// Variables that take precedence over the `.env` beside the first file.
     pub variables: BTreeMap<String, String>,
@@ -122,10 +121,11 @@ pub fn read(
     choice: &ComposeOptions,
 ) -> Result<Application, ComposeError> {
     let mut report = Diagnostics::default();
-    let (mut env, problem) = DotEnvLoader::load(file_loader, &choice.variables, &report.budget);
-    let named = project::name(&given, choice, &env, &report.budget);
-    env.set("COMPOSE_PROJECT_NAME", &named);
-    report.loader = Some(Box::new(env));
+    let (mut file_loader, problem) =
+        DotEnvLoader::load(file_loader, &choice.variables, &report.budget);
+    let named = project::name(&given, choice, &file_loader, &report.budget);
+    file_loader.set("COMPOSE_PROJECT_NAME", &named);
+    report.loader = Some(Box::new(file_loader));
     report.is_interpolated = true;
     if let Some(problem) = problem {
         report.add(Position::default(), ".env", problem);

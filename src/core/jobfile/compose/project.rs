@@ -27,9 +27,7 @@ pub(super) fn name(
     let chosen = choice.project.as_ref().filter(|_| !choice.separate).map(ToString::to_string);
     let of_machine = || loader.variable("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
     let name = chosen.or_else(of_machine);
-    let name = name.or_else(|| given.iter().rev().find_map(of_file));
-    let name =
-        name.or(choice.default_project.as_ref().map(ToString::to_string)).unwrap_or_else(directory);
+    let name = name.or_else(|| given.iter().rev().find_map(of_file)).unwrap_or_else(directory);
     let is_kept = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(*c);
     let name: String = name.to_lowercase().chars().filter(is_kept).collect();
     name.trim_start_matches(['_', '-']).to_owned()

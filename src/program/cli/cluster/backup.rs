@@ -101,7 +101,9 @@ impl BackupArgs {
 impl BackupRef {
     fn call(&self, method: Method, rest: &[&str]) -> ApiCall {
         let path = ["backups", self.name.as_str()].into_iter().chain(rest.iter().copied());
-        ApiCall::new(method, path).query(&BackupProject { project: self.project.name() })
+        ApiCall::new(method, path)
+            .query(&BackupProject { project: self.project.name() })
+            .hint("orch backup ls; -p selects the project of a backup")
     }
 
     async fn fetch(&self, context: &Context) -> Result<BackupRow, Failure> {

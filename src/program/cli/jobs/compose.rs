@@ -83,7 +83,6 @@ pub(crate) fn application(
     let choice = ComposeOptions {
         separate: false,
         project: flag.explicit().cloned(),
-        default_project: crate::target::only_project(),
         profiles: flags.profiles.clone(),
         only: flags.only.clone(),
         build: flags.build,
@@ -123,8 +122,7 @@ fn to_failure(why: &ComposeError) -> Failure {
 pub(crate) fn print_project(application: &Application) {
     let project = &application.project;
     let services = count(application.jobs.len() as u64, "service", "services");
-    let stays = std::env::var("ORCH_PROJECT").is_ok_and(|own| own == project.as_str())
-        || crate::target::only_project().as_ref() == Some(project);
+    let stays = std::env::var("ORCH_PROJECT").is_ok_and(|own| own == project.as_str());
     let how = if stays {
         String::new()
     } else {

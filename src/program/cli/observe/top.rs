@@ -224,7 +224,7 @@ fn describe(reply: &UsageReply, what: Option<&TopSelection>, output: &Output) ->
     if !matches!(what, Some(TopSelection::Job(_))) {
         let headers = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "RUNNING", "HEARTBEAT"];
         parts.push(match reply.nodes.as_slice() {
-            [] => "no nodes".to_owned(),
+            [] => "no nodes, or you lack read:node".to_owned(),
             nodes => output.table(&headers, nodes.iter().map(|node| node_cells(node, output))),
         });
     }
