@@ -25,7 +25,7 @@ fn names_of_jobs_replicas_nodes_and_contexts_are_completed() {
         orch_with(&user, &["context", "add", name, "--addr", &addr], b"").ok();
     }
     for (line, names) in [
-        ("orch sta", &["status"][..]),
+        ("orch stat", &["status"][..]),
         ("orch status ", &["shop/till", "web"]),
         ("orch --context prod stop web sh", &["shop/till"]),
         ("orch logs -p shop ", &["till", "till.0"]),

@@ -87,8 +87,8 @@ fn a_person_logs_in_and_has_the_roles_of_their_groups() {
     done.says(&[
         "you are user:sso/ann@example.org: developer to group:sso/web in project shop, ends in",
     ]);
-    orch(&["var", "put", "a", "b", "-p", "shop"]).ok();
-    let elsewhere = orch(&["var", "put", "a", "b"]).code(4);
+    orch(&["var", "put", "a", "b"]).ok();
+    let elsewhere = orch(&["var", "put", "a", "b", "-p", "default"]).code(4);
     elsewhere
         .says(&["lacks write:variable in project default", "orch role bind ROLE user:sso/ann@"]);
     let rows = cluster.orch(&["audit", "--who", "user:sso/ann@example.org"]).ok();

@@ -20,7 +20,9 @@ fn a_port_is_exposed_by_its_number_whether_it_is_published_or_not() {
 
 #[test]
 fn an_autoscaled_service_publishes_its_port_through_proxies() {
-    let job = service("ports: ['8080:80'], x-orch: { autoscale: { min: 2, max: 5, cpu: 60% } }");
+    let job = service(
+        "mem_reservation: 64m, ports: ['8080:80'], x-orch: { autoscale: { min: 2, max: 5, memory: 60% } }",
+    );
     assert_eq!(job.kind, JobKind::Service { replicas: 2 });
     assert_eq!((job.tasks[0].ports[0].host, job.expose.len()), (None, 1));
     assert_eq!(job.shutdown_delay, JobSpec::shutdown_delay_default());
