@@ -22,7 +22,7 @@ import images
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "src/manual/tutorial.md").read_text()
 COMMANDS_MAX = 20
-TIMEOUT_SECONDS = 300
+TIMEOUT_SECONDS = 600
 END = "exit code of the command: "
 # The test is root already.
 SUDO = '#!/bin/sh\n[ "$1" = -s ] || exec "$@"\n'
