@@ -321,6 +321,8 @@ make_image() {
 # the directory of its program.
 TEST_BUILD=(--locked --workspace --features orch/simulation)
 BUILT=$(realpath -m "${CARGO_TARGET_DIR:-target}/ci")
+# The program that the slow suites test.
+TESTED=${ORCH:-$BUILT/orch}
 
 # Sets its environment. Clippy is the compiler of the project's own packages. The simulation needs
 # `tokio_unstable` to seed tokio's runtime.

@@ -21,7 +21,7 @@ impl Dev {
     /// With `directory` for its log and for what is thrown away.
     fn start_in(directory: tempfile::TempDir, address: LoopbackAddress, more: &[&str]) -> Self {
         let (api, rpc) = (address.port(7400).to_string(), address.port(7401).to_string());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_orch"));
+        let mut command = Command::new(crate::support::program());
         command.args(["dev", "--api-addr", &api, "--rpc-addr", &rpc]).args(more);
         command.env("TMPDIR", directory.path()).current_dir(directory.path());
         let process = Process::start("dev", &mut command, &directory.path().join("log"));

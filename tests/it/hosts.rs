@@ -51,7 +51,7 @@ fn with_odd_state(dir: &Path) -> PathBuf {
     let script = format!(
         "#!/bin/sh\numask 077\nulimit -S -n 300\nulimit -S -f 900000\nexec 9</dev/null\n\
          exec nice -n 3 taskset -c 0 env --ignore-signal=HUP,INT,USR2 --block-signal=USR1 {} \"$@\"\n",
-        env!("CARGO_BIN_EXE_orch")
+        crate::support::program().display()
     );
     fs::write(&path, script).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();

@@ -373,7 +373,7 @@ fn an_interrupted_run_leaves_the_job_going() {
          healthcheck: { tcp: http, interval: 500ms, start_period: 1h }\n",
     );
     let server = format!("http://{}", cluster.api_address("s1"));
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_orch"));
+    let mut command = std::process::Command::new(crate::support::program());
     command.env("ORCH_ADDR", &server).args(["run", &file]);
     let mut run =
         crate::support::Process::start("run", &mut command, &cluster.path().join("run.log"));

@@ -55,7 +55,7 @@ fn flags_win_over_environment_over_file() {
     )
     .unwrap();
     let api = address.port(7400).to_string();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_orch"));
+    let mut command = Command::new(crate::support::program());
     command.env("ORCH_API_ADDR", &api).env("ORCH_NAME", "from-env").args([
         "server",
         "--config",

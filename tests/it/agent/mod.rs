@@ -42,7 +42,7 @@ pub fn config(leader: &Leader, dir: &Path, runtime: RuntimeChoice) -> agent::Con
     let name = format!("it-{}-{number}", std::process::id()).parse().unwrap();
     agent::Config {
         runtime,
-        program: Some(env!("CARGO_BIN_EXE_orch").into()),
+        program: Some(crate::support::program().into()),
         ..agent::Config::new(name, dir.to_owned(), vec![leader.address.to_string()])
     }
 }

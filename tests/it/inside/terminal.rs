@@ -22,7 +22,7 @@ impl Terminal {
         let (pty, far) = pty_process::blocking::open().unwrap();
         pty.resize(pty_process::Size::new(24, 80)).unwrap();
         let address = format!("http://{}", cluster.api_address(server));
-        let child = pty_process::blocking::Command::new(env!("CARGO_BIN_EXE_orch"))
+        let child = pty_process::blocking::Command::new(crate::support::program())
             .args(arguments)
             .env("ORCH_ADDR", address)
             .env("NO_COLOR", "1")

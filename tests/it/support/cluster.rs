@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::command_line::{Output, command_of, orch_with, program};
+use super::command_line::{Output, command_of, orch_with, program_for};
 use super::process::kill_processes_under;
 use super::{Http, LONG, LoopbackAddress, Process, SHORT, tls_config, wait_until};
 use super::{docker, leaks};
@@ -282,11 +282,12 @@ impl Cluster {
         assert!(member.process.is_none(), "{name} runs already");
         member.may_have_containers |= is_docker_agent(&member.arguments);
         let arguments: Vec<&str> = member.arguments.iter().map(String::as_str).collect();
-        let environment: Vec<(&str, &str)> =
+        let mut environment: Vec<(&str, &str)> =
             member.environment.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        let program = member.binary.as_deref().unwrap_or(program());
+        environment.extend(clock.iter().map(|(key, value)| (*key, value.as_str())));
+        let default = program_for(environment.iter().map(|(key, _)| *key));
+        let program = member.binary.as_deref().unwrap_or(default);
         let mut command = command_of(program, &environment, &arguments);
-        command.envs(clock);
         member.process = Some(Process::start(name, &mut command, &member.log));
     }
 

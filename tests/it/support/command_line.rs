@@ -1,7 +1,8 @@
 //! The command line, as a user types it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 use serde_json::Value;
 
@@ -38,9 +39,21 @@ pub fn orch_with(environment: &[(&str, &str)], arguments: &[&str], input: &[u8])
     Output::of(arguments, child.wait_with_output().unwrap())
 }
 
-/// The program under test.
+/// The program that is built with the tests.
+const BUILT: &str = env!("CARGO_BIN_EXE_orch");
+
+/// The program under test: the one in `ORCH`, or the one that is built with the tests.
 pub fn program() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_orch"))
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    PROGRAM.get_or_init(|| std::env::var_os("ORCH").unwrap_or_else(|| BUILT.into()).into())
+}
+
+/// The program to start with these variables. A release ignores those that inject faults.
+pub fn program_for<'a>(mut variables: impl Iterator<Item = &'a str>) -> &'static Path {
+    let injects = |name: &str| {
+        name.starts_with("ORCH_TEST_") || matches!(name, "ORCH_FAULT_POINT" | "LD_PRELOAD")
+    };
+    if variables.any(injects) { Path::new(BUILT) } else { program() }
 }
 
 /// Whether a variable is a setting inherited from the caller of the tests. Those named
@@ -51,7 +64,7 @@ fn is_inherited_setting(name: &str) -> bool {
 
 /// `orch ARGUMENTS` ready to start, with no settings but those given.
 pub fn command(environment: &[(&str, &str)], arguments: &[&str]) -> Command {
-    command_of(program(), environment, arguments)
+    command_of(program_for(environment.iter().map(|(name, _)| *name)), environment, arguments)
 }
 
 /// The same of another program.
