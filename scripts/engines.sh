@@ -54,3 +54,12 @@ use_docker() {
   # shellcheck disable=SC2034 # for engine_start
   ENGINE_DATA=/var/tmp/orch-engine-$1-$2
 }
+
+# An engine with the tests' images: that of Debian 13, unless one runs already.
+need_test_engine() {
+  [ "$(id -u)" != 0 ] || engine_answers || use_docker trixie containerd
+  engine_start || fail "no Docker engine is available: $ENGINE_PROBLEM" \
+    'Install one (as root: apt-get install docker.io), start it, and run this again.'
+  make_image orch-test-busybox:latest
+  make_image orch-hello:1
+}
