@@ -272,7 +272,7 @@ pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: 
     let to = if is_on_node { node.as_str() } else { "NODE" };
     format!(
         "restore it with: orch volume restore {name} FILE --node {to}{project}; or: orch backup \
-         restore BACKUP {name} --node {to}; or start without its data: \
+         restore BACKUP {name} --node {to}{project}; or start without its data: \
          orch volume reset {name} --node {node}{project}"
     )
 }
@@ -280,6 +280,12 @@ pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_remedy_names_the_project() {
+        let text = remedies("db", &"n1".parse().unwrap(), &"shop".parse().unwrap(), true);
+        assert!(text.split("; ").all(|remedy| remedy.ends_with(" -p shop")), "{text}");
+    }
 
     #[test]
     fn identities_only_differ_if_both_are_known() {
