@@ -1,15 +1,19 @@
 //! Servers in one process, on real directories, over gRPC on the loopback.
 
+use std::io::BufReader;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use orch::consensus::directory::OsDirectory;
+use orch::consensus::snapshot_store::SnapshotStore;
 use orch::consensus::{Config, Consensus, Consistency, ProposeError, StartError, Tuning};
 use orch::env::Env;
 use orch::model::name::ProjectName;
 use orch::model::variable::VariablePath;
 use orch::observe::metrics::Metrics;
 use orch::state::runs::RunChange;
-use orch::state::{Command, Reply, Request};
+use orch::state::{Command, Reply, Request, snapshot};
 use orch::view::reason::Render;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -330,6 +334,43 @@ async fn a_fresh_member_gets_a_snapshot_while_writes_go_on() {
     assert_ne!(before, after, "the stamp went on");
     first.kill().await;
     second.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_whose_state_differs_stops() {
+    let tuning = Tuning { snapshot_entries: 20, checkpoint_every: 8, ..fast() };
+    let (dirs, mut servers) = three(&tuning).await;
+    let third = servers.remove(2);
+    let snapshots = dirs[2].path().join("snapshots");
+    eventually("s3 has a snapshot", async || {
+        servers[0].put("k", "v").await.unwrap();
+        let mut files = std::fs::read_dir(&snapshots).unwrap();
+        files.any(|file| file.unwrap().path().extension().is_some_and(|e| e == "snapshot"))
+    })
+    .await;
+    let addr = third.addr.clone();
+    third.kill().await;
+
+    let store = || SnapshotStore::open(Arc::new(OsDirectory::open(&snapshots).unwrap())).unwrap();
+    let (meta, data) = store().current().unwrap();
+    let mut state = snapshot::read(&mut BufReader::new(data.body().unwrap())).unwrap();
+    state.apply(state.stamp(), &put("only/here", "x")).reply.unwrap();
+    std::fs::remove_dir_all(&snapshots).unwrap();
+    std::fs::create_dir(&snapshots).unwrap();
+    store().save(&meta, &state).unwrap();
+
+    let third = open_at(&addr, dirs[2].path(), "s3", &[], tuning.clone()).await.unwrap();
+    within(third.consensus.start()).await.unwrap();
+    for _ in 0..tuning.checkpoint_every {
+        servers[0].put("k", "v").await.unwrap();
+    }
+    let reason = within(third.consensus.fatal()).await;
+    assert!(reason.contains("differs from that of the leader"), "{reason}");
+    third.kill().await;
+    servers[1].put("k", "the others continue").await.unwrap();
+    for server in servers {
+        server.kill().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
