@@ -173,6 +173,8 @@ fn goes_on(directory: &Path, until: Instant) -> bool {
 #[test]
 #[ignore = "takes as long as it is told: scripts/soak"]
 fn soak() {
+    // So that `fill` knows the snapshot interval of the servers.
+    orch::fault::arm();
     let minutes = number("ORCH_SOAK_MINUTES", 30);
     let seed = number("ORCH_FAULTS_SEED", orch::clock::random());
     let directory =
