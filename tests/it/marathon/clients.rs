@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::stream::Stream;
 use super::{each, start};
-use crate::support::Http;
 use crate::support::docker::{Container, require_image, runs};
+use crate::support::{Http, LONG, wait_until};
 
 /// An app whose containers serve a page with this text.
 fn web(id: &str, text: &str) -> Value {
@@ -151,6 +151,11 @@ fn go_marathon_and_traefik_read_what_they_expect() {
         "healthChecks": [{ "portIndex": 0, "maxConsecutiveFailures": 0, "intervalSeconds": 0 }],
         "upgradeStrategy": { "minimumHealthCapacity": 0.5 }, "versionInfo": { "lastScalingAt": "" },
     }]});
+    // The readiness check ends the deployment, and can pass before the health checks have a result.
+    wait_until("the task to be healthy", LONG, || {
+        let app = marathon.get("/v2/apps?embed=apps.tasks")["apps"][0].take();
+        if app["tasksHealthy"] == 1 { Ok(()) } else { Err(app.to_string()) }
+    });
     let apps =
         marathon.get("/v2/apps?embed=apps.tasks&embed=apps.deployments&embed=apps.readiness");
     fits(&shape, &apps, "list");
