@@ -63,7 +63,7 @@ install_packages() {
     APT_UPDATED=1
   fi
   if as_root env DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends "$@" \
-    >>"$log" 2>&1; then
+    -o DPkg::Lock::Timeout=300 >>"$log" 2>&1; then
     rm -f "$log"
     return 0
   fi
