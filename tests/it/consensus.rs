@@ -339,8 +339,7 @@ async fn a_fresh_member_gets_a_snapshot_while_writes_go_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_whose_state_differs_stops() {
     let tuning = Tuning { snapshot_entries: 20, checkpoint_every: 8, ..fast() };
-    let (dirs, mut servers) = three(&tuning).await;
-    let third = servers.remove(2);
+    let (dirs, servers) = three(&tuning).await;
     let snapshots = dirs[2].path().join("snapshots");
     eventually("s3 has a snapshot", async || {
         servers[0].put("k", "v").await.unwrap();
@@ -348,8 +347,11 @@ async fn a_follower_whose_state_differs_stops() {
         files.any(|file| file.unwrap().path().extension().is_some_and(|e| e == "snapshot"))
     })
     .await;
-    let addr = third.addr.clone();
-    third.kill().await;
+    // All of them, since connections to a server in this process outlive it.
+    let addrs: Vec<String> = servers.iter().map(|server| server.addr.clone()).collect();
+    for server in servers {
+        server.kill().await;
+    }
 
     let store = || SnapshotStore::open(Arc::new(OsDirectory::open(&snapshots).unwrap())).unwrap();
     let (meta, data) = store().current().unwrap();
@@ -359,11 +361,20 @@ async fn a_follower_whose_state_differs_stops() {
     std::fs::create_dir(&snapshots).unwrap();
     store().save(&meta, &state).unwrap();
 
-    let third = open_at(&addr, dirs[2].path(), "s3", &[], tuning.clone()).await.unwrap();
-    within(third.consensus.start()).await.unwrap();
-    for _ in 0..tuning.checkpoint_every {
+    let restart = async |at: usize, name: &str| {
+        let server = open_at(&addrs[at], dirs[at].path(), name, &[], tuning.clone()).await.unwrap();
+        within(server.consensus.start()).await.unwrap();
+        server
+    };
+    let servers = [restart(0, "s1").await, restart(1, "s2").await];
+    servers[0].put("k", "v").await.unwrap();
+    let third = restart(2, "s3").await;
+    // A server that is busy skips a checksum, so one may not be enough.
+    eventually("s3 stops", async || {
         servers[0].put("k", "v").await.unwrap();
-    }
+        tokio::time::timeout(Duration::from_millis(100), third.consensus.fatal()).await.is_ok()
+    })
+    .await;
     let reason = within(third.consensus.fatal()).await;
     assert!(reason.contains("differs from that of the leader"), "{reason}");
     third.kill().await;
