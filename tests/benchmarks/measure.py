@@ -1,6 +1,7 @@
 """Runs the benchmarks that the manual quotes, and keeps each result in DIR/NAME.json.
 
-A benchmark that has a result of the same program, command and machine is skipped.
+A benchmark that has a result of the same program, command and machine is skipped. If footprint is
+named, a size above its limit is an error.
 """
 
 import argparse
@@ -140,11 +141,14 @@ def footprint(_command: str) -> dict[str, float]:
         sizes[name] = int(proc_field(f"{process.pid}/status", "VmRSS").split()[0]) * 1024 / 1e6
     if not has_docker_node(client):
         raise BenchmarkError("the agent is no longer ready")
+    return sizes
+
+
+def check_footprint(sizes: dict[str, float]) -> None:
     for name, size in sizes.items():
         print(f"    {name}: {size:.1f} MB, at most {FOOTPRINT_MB_MAX[name]}", flush=True)
     if large := [name for name, size in sizes.items() if size > FOOTPRINT_MB_MAX[name]]:
-        raise BenchmarkError(f"above the limit: {', '.join(large)}")
-    return sizes
+        sys.exit(f"error: above the limit: {', '.join(large)}")
 
 
 def in_containers(command: str) -> Any:
@@ -340,6 +344,8 @@ def main() -> None:
                 kill_descendants()
     if failed:
         sys.exit(f"error: failed benchmarks: {' '.join(failed)}; the logs are in {args.dir}")
+    if "footprint" in args.names:
+        check_footprint(json.loads((args.dir / "footprint.json").read_text())["result"])
 
 
 if __name__ == "__main__":
