@@ -47,7 +47,7 @@ show_hosts() {
     at "$node" sh -c 'ip -brief address; ip route; iptables -S DOCKER-USER; nft list table ip orch'
   done
   tail -n 3 ./*-engine.log
-  tail -n 20 s1.log ./*-agent.log
+  tail -n 20 s?.log ./*-agent.log
 }
 
 # run_phases FUNCTION… : stops at the first that fails, and shows the state of all hosts.
@@ -161,8 +161,8 @@ stop_agent() { end TERM "${agents[$1]}"; }
 
 node_state() { orch node ls -o json | jq -r ".[] | select(.name == \"$1\") | .state"; }
 
-# start_cluster NODE…
-start_cluster() {
+# start_hosts NODE… : each with an engine that has the image busybox:1.
+start_hosts() {
   local node
   # Neither this machine's engine nor its name server is used.
   echo "nameserver $SERVER" >resolv.conf
@@ -174,16 +174,22 @@ start_cluster() {
   ip address add $SERVER/24 dev switch
   nft 'add table bridge faults; add chain bridge faults wire { type filter hook prerouting priority -200; }'
   for node; do boot_host "$node"; done
-  start_server 10m
-  agent_token=$(orch token join --role agent --quiet)
-  proxy_token=$(orch token join --role proxy --quiet)
   install -D /bin/busybox image/bin/busybox
   chroot image /bin/busybox --install -s /bin
   for node; do
     eventually at "$node" docker version
     tar -C image -c . | expect at "$node" docker import - busybox:1
-    start_agent "$node"
   done
+}
+
+# start_cluster NODE…
+start_cluster() {
+  local node
+  start_hosts "$@"
+  start_server 10m
+  agent_token=$(orch token join --role agent --quiet)
+  proxy_token=$(orch token join --role proxy --quiet)
+  for node; do start_agent "$node"; done
   for node; do eventually matches ready node_state "$node"; done
 }
 

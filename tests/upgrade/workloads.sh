@@ -1,0 +1,247 @@
+# shellcheck shell=bash disable=SC2016,SC2154,SC2317 # other shells expand these; called by name
+# What runs in the cluster during the upgrade. Each workload has start_NAME, and check_NAME, which
+# runs in every phase and needs progress since its call. Source it after hosts.sh.
+
+PYTHON_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/upgrade-python")
+FAST=('shutdown_delay: 0s' 'update: { min_healthy: 0s }')
+IMAGE=('image: busybox:1' 'pull_policy: never')
+NETWORK='networks: { shop: { scope: cluster } }'
+COUNT='i=0; while echo $((i += 1)); do sleep 0.5; done'
+workloads=() round=0
+declare -A clients first_tasks
+
+is_started() { [[ " ${workloads[*]} " = *" $1 "* ]]; }
+
+# start_workloads NAME… : those that don't run yet.
+start_workloads() {
+  local workload
+  for workload; do
+    ! is_started "$workload" || continue
+    "start_$workload"
+    workloads+=("$workload")
+  done
+}
+
+check_workloads() {
+  local workload
+  round=$((round + 1))
+  for workload in "${workloads[@]}"; do "check_$workload"; done
+  check_tasks
+}
+
+# python FILE ARGUMENT… : in the background.
+python() { "$PYTHON_DIR/bin/python" "$PROJECT_DIR/tests/$1" "${@:2}" & }
+
+# expect_growth FILE
+expect_growth() { eventually awk "END { exit NR < $(wc -l <"$1") + 2 }" "$1"; }
+
+# counts_past N COMMAND… : it prints 1, 2, 3 and so on.
+counts_past() { "${@:2}" | awk "\$0 != NR { print NR \": \" \$0; exit 1 } END { if (NR <= $1) exit 1 }"; }
+
+# --- tasks that must not be restarted or doubled ---
+
+# tasks JOB : according to the servers, the engines and the kernel.
+tasks() {
+  orch ps "$1" --all -o json | jq -ce '.[] | {id, node, state, restarts}' || return
+  for node in n1 n2; do
+    at $node docker ps --all --quiet --filter "name=^orch-$1-" >ids || return
+    at $node xargs -r docker inspect --format '{{.Id}} {{.State.Pid}} {{.State.StartedAt}}' <ids
+  done
+  [ ! -e "$1.pids" ] || cat "$1.pids"
+}
+
+has_first_tasks() { tasks "$1" | diff <(echo "${first_tasks[$1]}") -; }
+record_tasks() { for name; do first_tasks[$name]=$(tasks "$name"); done; }
+check_tasks() { for name in "${!first_tasks[@]}"; do eventually has_first_tasks "$name"; done; }
+
+# --- clients.py ---
+
+start_client() {
+  touch "$1.acknowledged"
+  python upgrade/clients.py "$1"
+  clients[$1]=$!
+}
+
+start_variables() { start_client variables; }
+check_variables() { expect_growth variables.acknowledged; }
+
+start_znodes() { start_client znodes; }
+check_znodes() { expect_growth znodes.acknowledged; }
+
+start_topic() {
+  expect orch_with_features topic create orders
+  start_client publisher
+  start_client consumer
+}
+check_topic() {
+  expect_growth publisher.acknowledged
+  eventually grep -x "$(tail -n 1 publisher.acknowledged)" consumer.acknowledged
+}
+
+# For commands that release 0.2.0 lacks.
+orch_with_features() { if [ "$old_format" -ge 3 ]; then orch "$@"; else new_orch "$@"; fi; }
+
+# --- a container and a process that append to their volumes ---
+
+# service NAME SCRIPT KEY… : prints a job file.
+service() { printf '%s\n' --- "job: $1" "command: [sh, -c, '$2']" 'stop_signal: SIGKILL' "${FAST[@]}" "${@:3}"; }
+
+rows() { orch exec "$1" -- cat data/rows; }
+
+start_volumes() {
+  {
+    service container "$COUNT >>data/rows" 'replicas: 1' "${IMAGE[@]}" 'volumes: ["first:/data"]' \
+      'placement: { prefer: [{ node.name == n1: 100 }] }'
+    service process "echo \$\$ >>$HOSTS_DIR/process.pids; $COUNT >>data/rows" 'replicas: 1' \
+      'volumes: ["second:data"]' 'placement: { prefer: [{ node.name == n2: 100 }] }'
+  } >volumes.yaml
+  expect orch run volumes.yaml
+  eventually test -s process.pids
+  record_tasks container process
+}
+
+save_rows() { rows "$1" >"$1.rows"; }
+
+check_volumes() {
+  for name in container process; do
+    eventually save_rows $name
+    eventually counts_past "$(wc -l <$name.rows)" rows $name
+  done
+}
+
+# Each replacement prefers the other node, but has to follow its volume. It counts from 1 again.
+replace_tasks_with_volumes() {
+  sed -i 's/== n1/== n2/; t; s/== n2/== n1/; s/i=0/i=00/' volumes.yaml
+  expect new_orch run volumes.yaml
+  for name in container process; do eventually matches "$(<$name.rows)"$'.*\n1\n2\n.*' rows $name; done
+}
+
+# --- a new version on both nodes in each phase; from Git once there is a source ---
+
+start_deployments() {
+  git init --quiet --initial-branch main repository
+  python upgrade/services.py 2>services.log
+}
+
+commit_version() {
+  local keys=('per: node' "${IMAGE[@]}")
+  ! is_started network || keys+=("$NETWORK")
+  service site "echo round-$round >index.html; exec httpd -f" "${keys[@]}" >repository/site.yaml
+  git -C repository add site.yaml
+  git -C repository -c user.name=test -c user.email=test@example.com commit --quiet --allow-empty -m "Round $round"
+}
+
+states() { orch ps "$1" -o json | jq -r 'map(.state) | join(" ")'; }
+
+check_deployments() {
+  commit_version
+  is_started source || expect orch run repository/site.yaml
+  for node in n1 n2; do
+    eventually matches "\"[^\"]*round-$round [^\"]*\"" \
+      at $node docker ps --no-trunc --filter name=^orch-site- --format '{{.Command}}'
+  done
+  eventually matches 'running running' states site
+}
+
+start_source() {
+  commit_version
+  expect orch_with_features source put shop --git "http://$SERVER:8000/shop.git" --ref main --every 1s --detach
+}
+check_source() {
+  eventually matches ".*synced.*$(git -C repository rev-parse --short HEAD).*" orch_with_features source ls
+}
+
+# --- alerts: one on a series of an agent, and one that ends when a job is scaled ---
+
+start_alerts() {
+  cat >rules.yaml <<'END'
+groups:
+- name: shop
+  interval: 2s
+  rules:
+  - { alert: Stays, expr: 'count(container_memory_usage_bytes{orch_job="container"})' }
+  - { alert: Ends, expr: 'max(orch_job_desired_replicas{orch_job="switch"}) > 0' }
+END
+  service switch 'exec sleep 10000' 'replicas: 1' >switch.yaml
+  expect orch run switch.yaml
+  expect orch_with_features alert put rules.yaml
+  expect orch_with_features alert receiver put pager --webhook "http://$SERVER:8000/alerts" --group-wait 1s
+}
+
+# notified ALERT : a repeated notification counts once; one with another start counts again.
+notified() {
+  jq -rs "[.[].alerts[] | select(.labels.alertname == \"$1\") | [.status, .startsAt]] | unique | map(.[0]) | join(\" \")" \
+    notifications
+}
+
+check_alerts() {
+  for name in Stays Ends; do eventually matches firing notified $name; done
+}
+
+# --- a Mesos framework; tests/it/mesos/clients.rs describes its files ---
+
+order() { echo "$1" >order && mv order next.order; }
+updates() { jq -rs "map(select(.name == \"$1\") | .status.state) | unique | join(\" \")" events; }
+
+launch_task() {
+  order "{\"name\": \"$1\", \"script\": \"echo \$\$ >>$HOSTS_DIR/$1.pids; exec sleep 10000\"}"
+  eventually matches TASK_RUNNING updates "$1"
+  eventually test -s "$1.pids"
+}
+
+kill_task() {
+  order "$(jq -s "{kill: map(select(.name == \"$1\"))[0].status}" events)"
+  eventually matches 'TASK_KILLED TASK_RUNNING' updates "$1"
+  expect matches '[0-9]+' cat "$1.pids"
+  eventually test ! -e "/proc/$(<"$1.pids")"
+}
+
+start_framework() {
+  python it/mesos/with_mesoshttp.py "$(all_servers 5050)" '' 2>framework.log
+  launch_task first
+}
+
+check_framework() {
+  launch_task "round-$round"
+  kill_task "round-$round"
+  expect matches TASK_RUNNING updates first
+  expect test -e "/proc/$(<first.pids)"
+  expect matches 1 jq -s 'map(.framework // empty) | unique | length' events
+}
+
+# --- a cluster network, with one connection between the nodes that echoes numbered lines ---
+
+start_network() {
+  { job shop/web n1 "$NETWORK" "${FAST[@]}" && job shop/db n2 "$NETWORK" "${FAST[@]}"; } >network.yaml
+  expect orch_with_features run network.yaml
+  record_tasks web db
+  eventually matches n2 get web db
+  touch echoed
+  inside web sh -c "$COUNT | nc db 7" >>echoed || true &
+}
+
+# reaches_site JOB : both replicas, which have joined the network in this phase.
+reaches_site() {
+  [ "$(for ip in $(resolve "$1" site); do get "$1" "$ip"; done | xargs)" = "round-$round round-$round" ]
+}
+
+check_network() {
+  eventually counts_past "$(wc -l <echoed)" cat echoed
+  for name in web db; do eventually reaches_site $name; done
+}
+
+# --- the end ---
+
+finish_workloads() {
+  expect orch scale switch=0
+  touch stopped
+  for name in "${!clients[@]}"; do wait "${clients[$name]}" || fail "the client $name has failed"; done
+  eventually new_orch network check
+  eventually matches 'firing resolved' notified Ends
+  expect matches firing notified Stays
+  check_tasks
+  replace_tasks_with_volumes
+  kill_task first
+  # The control group of a process would outlive the namespaces.
+  expect orch stop process switch default/mesoshttp --purge --wait
+}
