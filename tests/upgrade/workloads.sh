@@ -89,11 +89,14 @@ service() { printf '%s\n' --- "job: $1" "command: [sh, -c, '$2']" 'stop_signal: 
 rows() { orch exec "$1" -- cat data/rows; }
 
 start_volumes() {
+  local volume='volumes: ["second:data"]'
+  with_volume=(container process)
+  [ "$old_format" -ge 3 ] || volume='' with_volume=(container)
   {
     service container "$COUNT >>data/rows" 'replicas: 1' "${IMAGE[@]}" 'volumes: ["first:/data"]' \
       'placement: { prefer: [{ node.name == n1: 100 }] }'
-    service process "echo \$\$ >>$HOSTS_DIR/process.pids; $COUNT >>data/rows" 'replicas: 1' \
-      'volumes: ["second:data"]' 'placement: { prefer: [{ node.name == n2: 100 }] }'
+    service process "echo \$\$ >>$HOSTS_DIR/process.pids; mkdir -p data; $COUNT >>data/rows" 'replicas: 1' \
+      "$volume" 'placement: { prefer: [{ node.name == n2: 100 }] }'
   } >volumes.yaml
   expect orch run volumes.yaml
   eventually test -s process.pids
@@ -103,9 +106,9 @@ start_volumes() {
 save_rows() { rows "$1" >"$1.rows"; }
 
 check_volumes() {
-  for name in container process; do
-    eventually save_rows $name
-    eventually counts_past "$(wc -l <$name.rows)" rows $name
+  for name in "${with_volume[@]}"; do
+    eventually save_rows "$name"
+    eventually counts_past "$(wc -l <"$name.rows")" rows "$name"
   done
 }
 
@@ -113,7 +116,7 @@ check_volumes() {
 replace_tasks_with_volumes() {
   sed -i 's/== n1/== n2/; t; s/== n2/== n1/; s/i=0/i=00/' volumes.yaml
   expect new_orch run volumes.yaml
-  for name in container process; do eventually matches "$(<$name.rows)"$'.*\n1\n2\n.*' rows $name; done
+  for name in "${with_volume[@]}"; do eventually matches "$(<"$name.rows")"$'.*\n1\n2\n.*' rows "$name"; done
 }
 
 # --- a new version on both nodes in each phase; from Git once there is a source ---
