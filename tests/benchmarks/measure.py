@@ -132,22 +132,27 @@ def has_docker_node(client: str) -> bool:
 
 
 def footprint(_command: str) -> dict[str, float]:
+    # As after a boot. Of a file that was just copied, the kernel maps larger pieces.
+    with open(os.environ["ORCH"], "rb") as program:
+        os.fsync(program)
+        os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     processes, client = start_cluster("127.49.0.1")
     time.sleep(IDLE_SECONDS)
     sizes = {"program": os.path.getsize(os.environ["ORCH"]) / 1e6}
     for name, process in processes.items():
         if process.poll() is not None:
             raise BenchmarkError(f"the {name} exited with {process.returncode}")
-        sizes[name] = int(proc_field(f"{process.pid}/status", "VmRSS").split()[0]) * 1024 / 1e6
+        for key, field in [(name, "VmRSS"), (f"{name}_file", "RssFile")]:
+            sizes[key] = int(proc_field(f"{process.pid}/status", field).split()[0]) * 1024 / 1e6
     if not has_docker_node(client):
         raise BenchmarkError("the agent is no longer ready")
     return sizes
 
 
 def check_footprint(sizes: dict[str, float]) -> None:
-    for name, size in sizes.items():
-        print(f"    {name}: {size:.1f} MB, at most {FOOTPRINT_MB_MAX[name]}", flush=True)
-    if large := [name for name, size in sizes.items() if size > FOOTPRINT_MB_MAX[name]]:
+    for name, limit in FOOTPRINT_MB_MAX.items():
+        print(f"    {name}: {sizes[name]:.1f} MB, at most {limit}", flush=True)
+    if large := [name for name, limit in FOOTPRINT_MB_MAX.items() if sizes[name] > limit]:
         sys.exit(f"error: above the limit: {', '.join(large)}")
 
 
@@ -192,7 +197,7 @@ class Benchmark:
 SCHEDULE = "orch bench schedule --nodes 5000"
 MILLION = f"{SCHEDULE} --allocations 1000000"
 BENCHMARKS = {
-    "footprint": Benchmark("grep VmRSS /proc/PID/status", footprint, timed=False),
+    "footprint": Benchmark("grep -i rss /proc/PID/status", footprint, timed=False),
     "tree": Benchmark("orch bench tree", timed=False),
     "anomalies": Benchmark("orch bench anomalies nab", data="nab", timed=False),
     "forecast": Benchmark("orch bench forecast usage", data="usage", timed=False),

@@ -186,6 +186,9 @@ def costs() -> Lines:
     )
     what = "a PromQL query for the CPU of 500 jobs with 10,000 simulated replicas, over an hour"
     yield figure("series", what, duration(value("series", "CPU of every job over an hour")))
+    what = "cached pages of the program in the memory of an idle server; of an idle agent"
+    sizes = [f"{number(result('footprint')[f'{role}_file'], 2)} MB" for role in ("server", "agent")]
+    yield figure("footprint", what, *sizes)
     what = "memory of a znode besides its path and data"
     yield figure("tree", what, f"{number(value('tree', 'memory overhead per znode'))} bytes")
     size = f"{number(result('footprint')['program'], 2)} MB"
