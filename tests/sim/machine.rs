@@ -65,8 +65,6 @@ struct MachineState {
 pub struct SimTask {
     /// The job of its replica.
     pub job: JobId,
-    /// The replica number.
-    pub index: u32,
     /// The ID of a container's image.
     pub image: Option<String>,
     volume: Option<String>,
@@ -196,7 +194,6 @@ impl MachineState {
         }
         let task = SimTask {
             job: order.job.clone(),
-            index: order.index,
             image: order.image_id.clone(),
             volume,
             runtime: order.spec.runtime.as_str(),

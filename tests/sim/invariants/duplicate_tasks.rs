@@ -27,7 +27,8 @@ pub fn check(jobs: &JobHistory, running: &[(String, AllocId, SimTask)]) -> u64 {
         }
         // All steps of a run have its number.
         let step = alloc.grant.attempt.as_ref().map(|attempt| (attempt.step, attempt.cell));
-        places.entry((&task.job, task.index, step)).or_default().push((node, alloc));
+        // Not the number that the task started with: scaling down an app renumbers its replicas.
+        places.entry((&task.job, alloc.index, step)).or_default().push((node, alloc));
     }
     for ((job, replica, _), allocs) in places {
         for (place, (node, alloc)) in allocs.iter().enumerate() {
