@@ -215,7 +215,7 @@ BENCHMARKS = {
     "preemption": Benchmark(f"{MILLION} --case preemption"),
     "failover": Benchmark(f"{MILLION} --case failover"),
     "rules": Benchmark(f"{SCHEDULE} --allocations 200000 --case spread,affinity"),
-    "latency": Benchmark(f"{SCHEDULE} --case latency"),
+    "latency": Benchmark(f"{SCHEDULE} --case latency --runs 3"),
     "nodes": Benchmark("orch bench nodes --nodes 5000 --calm 10s"),
     "names": Benchmark("orch bench names --changes 50"),
     "workflow": Benchmark("orch bench workflow --workers 100 --servers 3 --waiting 0"),
