@@ -11,11 +11,12 @@ need_release() {
   OLD_COMMIT=$(git rev-parse --quiet --verify "${COMMITS[$1]:-$1}^{commit}") ||
     fail "$1: no such release or commit" \
       "Releases: ${!COMMITS[*]}. In a shallow clone, run:  git fetch --unshallow"
-  OLD_PROGRAM=$cache/$OLD_COMMIT
+  OLD_PROGRAM=$cache/$OLD_COMMIT-static
   [ ! -x "$OLD_PROGRAM" ] || return 0
   mkdir -p "$cache"
   (
     flock 9
+    [ ! -x "$OLD_PROGRAM" ] || exit 0
     rm -rf "$cache/source"
     # The releases share their compiled libraries, so each file has to be newer than the last build.
     git archive --prefix=source/ "$OLD_COMMIT" | tar --touch -x -C "$cache"
