@@ -65,8 +65,9 @@ class Cluster:
         )
 
     def sessions(self) -> set[int]:
-        """The IDs of the ZooKeeper sessions."""
-        return {int(row["id"], 16) for row in self.json("zk", "sessions")}
+        """The IDs of the ZooKeeper sessions that have not ended."""
+        rows = self.json("zk", "sessions")
+        return {int(row["id"], 16) for row in rows if row["state"] != "revoked"}
 
     def run(self, *arguments: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         return run([self.program, *arguments], code, env=self.environment)
