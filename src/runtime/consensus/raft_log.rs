@@ -295,7 +295,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             Ok(())
         })?;
-        let committed = self.take_unsaved_committed();
+        // Also if it was sent as a hint, which is not synced.
+        let committed = self.take_unsaved_committed().or_else(|| self.read(|tail| tail.committed));
         self.queue(LogOp::Append { entries, committed }, Completion::Flushed(callback)).await
     }
 
@@ -321,5 +322,23 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             tail.last_purged = Some(log_id);
         });
         self.queue(LogOp::Purge(log_id), Completion::Ignored).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_append_carries_a_commit_that_was_only_sent_as_a_hint() {
+        let (jobs, mut disk) = mpsc::channel(2);
+        let mut log = RaftLog { tail: Arc::default(), jobs };
+        let id = Some(LogId::new_term_index(1, 0));
+        log.save_committed(id).await.unwrap();
+        log.write_committed_hint();
+        log.append([], IOFlushed::noop()).await.unwrap();
+        assert!(matches!(disk.try_recv().unwrap().op, LogOp::Committed(_)));
+        let op = disk.try_recv().unwrap().op;
+        assert!(matches!(op, LogOp::Append { committed, .. } if committed == id), "{op:?}");
     }
 }

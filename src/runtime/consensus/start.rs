@@ -160,8 +160,12 @@ impl Consensus {
                 metrics: metrics.clone(),
             });
             let id = storage.identity.server_id;
-            let raft = Raft::new(id, raft_config, network, log.clone(), state_machine).await;
-            let raft = match raft {
+            let raft = async {
+                let raft = Raft::new(id, raft_config, network, log.clone(), state_machine).await?;
+                // Until Raft answers, its metrics show no members and nothing applied.
+                raft.is_initialized().await.map(|_| raft)
+            };
+            let raft = match raft.await {
                 Ok(raft) => raft,
                 Err(error) => {
                     let _ = log.close().await;
