@@ -250,6 +250,7 @@ fn certificates_renew_themselves_while_work_goes_on() {
     for (name, value) in often {
         cluster.set_environment("s1", name, Some(value));
     }
+    let login = cluster.login("s1");
     cluster.restart("s1");
     cluster.add_agent("n1", &["--runtime", "process"]);
     cluster.set_environment("n1", often[1].0, Some(often[1].1));
@@ -266,6 +267,7 @@ fn certificates_renew_themselves_while_work_goes_on() {
     });
     cluster.restart("n1");
     cluster.wait_for_node("n1", "ready");
+    assert_eq!(cluster.login("s1"), login, "admin.token was replaced after the crash");
 }
 
 #[test]

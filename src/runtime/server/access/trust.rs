@@ -98,7 +98,10 @@ impl Controller for TrustController {
 impl TrustManager {
     async fn follow(&self, consensus: Consensus, vault: &Vault) -> Result<(), TrustError> {
         self.ensure_authority(&consensus).await?;
-        self.ensure_admin_token(&consensus).await?;
+        // A token that the state lacks may be in entries that are not applied yet.
+        if self.signer.admin_digest()?.is_none() {
+            self.ensure_admin_token(&consensus).await?;
+        }
         self.admit_own(&consensus).await;
         // The token may have been revoked while this server was down.
         let check_token = async {
@@ -200,10 +203,12 @@ impl TrustManager {
             self.signer.authorities().into_iter().map(|one| one.certificate).collect();
         let mut views = consensus.views();
         let mut backoff = Backoff::new(RETRY_DELAY, WARNING_DELAY * 2);
+        let is_own = |view: &View| {
+            trusted(consensus, view).iter().any(|authority| own.contains(&authority.certificate))
+        };
         loop {
             let view = views.borrow_and_update().clone();
-            let known: Vec<_> = trusted(consensus, &view);
-            if known.iter().any(|authority| own.contains(&authority.certificate)) {
+            if is_own(&view) {
                 return Ok(());
             }
             // This server may be behind; what it founds is refused if there is another authority.
@@ -216,6 +221,13 @@ impl TrustManager {
             match consensus.propose(command(change).into()).await {
                 Ok(_) => return Ok(()),
                 Err(ProposeError::Rejected(_)) if view.state.access().signer().is_some() => {
+                    let Ok(newest) = consensus.read(Consistency::Linearizable).await else {
+                        tokio::time::sleep(READ_RETRY_DELAY).await;
+                        continue;
+                    };
+                    if is_own(&newest) {
+                        return Ok(());
+                    }
                     self.signer.discard_authority()?;
                     return Err(TrustError::OtherAuthority);
                 }
