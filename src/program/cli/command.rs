@@ -241,6 +241,8 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
         target::record_source(&command, &matches);
         Ok(Cli::from_arg_matches(&matches)?)
     });
+    // Megabytes that a server would keep for as long as it runs.
+    drop(command);
     let mut cli = match parsed {
         Ok(cli) => cli,
         Err(ConfigFileError::Flags(mut error)) => {

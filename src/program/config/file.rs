@@ -71,7 +71,7 @@ pub fn with_file(
         return Err(entry_error(format!("unknown table [{key}]{hint}")));
     }
     // The settings without the file. Required ones may be missing here.
-    let given = lenient(command, name).try_get_matches_from(args)?;
+    let given = lenient(command.clone(), name).try_get_matches_from(args)?;
     let given = given.subcommand_matches(name);
     let sub = command.find_subcommand(name);
     let mut from_file = Vec::new();
@@ -144,8 +144,8 @@ pub fn server_data_dir(args: &[OsString]) -> PathBuf {
 }
 
 /// `command` without required arguments in its subcommand `name`.
-pub fn lenient(command: &Command, name: &str) -> Command {
-    command.clone().mut_subcommand(name, |sub| sub.mut_args(|arg| arg.required(false)))
+pub fn lenient(command: Command, name: &str) -> Command {
+    command.mut_subcommand(name, |sub| sub.mut_args(|arg| arg.required(false)))
 }
 
 /// Parses each entry separately, so that an error refers to the file.
@@ -155,10 +155,10 @@ fn check(
     entries: &[(bool, OsString)],
     entry_error: &dyn Fn(String) -> ConfigFileError,
 ) -> Result<(), ConfigFileError> {
-    let lenient = lenient(command, name);
+    let mut lenient = lenient(command.clone(), name);
     for (_, entry) in entries {
         let args = [OsString::from("orch"), OsString::from(name), entry.clone()];
-        if let Err(error) = lenient.clone().try_get_matches_from(args) {
+        if let Err(error) = lenient.try_get_matches_from_mut(args) {
             let text = error.to_string();
             let first = text.lines().next().unwrap_or_default();
             return Err(entry_error(first.trim_start_matches("error: ").to_owned()));

@@ -102,12 +102,12 @@ pub(crate) fn matches(command: &Command, args: &[OsString]) -> Result<ArgMatches
 
 /// The command and its settings file, if there is one.
 fn settings_file(command: &Command, args: &[OsString]) -> Option<(DaemonCommand, PathBuf)> {
-    // Spares other commands a second parse, with several copies of all commands.
+    // Spares other commands a second parse, with a copy of all commands.
     let mut named = args.iter().filter_map(|word| command.find_subcommand(word));
     named.find(|verb| DaemonCommand::from_str(verb.get_name(), false).is_ok())?;
     let mut lenient = command.clone();
     for starter in DaemonCommand::value_variants() {
-        lenient = config::lenient(&lenient, starter.name());
+        lenient = config::lenient(lenient, starter.name());
     }
     let given = lenient.try_get_matches_from(args).ok()?;
     let (name, sub) = given.subcommand().filter(|(_, sub)| sub.subcommand().is_none())?;
@@ -167,7 +167,7 @@ fn effective(
     name: &str,
     file: Option<&PathBuf>,
 ) -> Result<Vec<EffectiveSetting>, ConfigFileError> {
-    let lenient = config::lenient(command, name);
+    let lenient = config::lenient(command.clone(), name);
     let args = [OsString::from("orch"), OsString::from(name)];
     let before = lenient.clone().try_get_matches_from(&args)?;
     let after = match file {
