@@ -211,3 +211,26 @@ fn the_volumes_of_processes_are_listed_saved_restored_and_checked() {
     starts(1, 1);
     shell.run("orch stop notes --purge --wait").ok();
 }
+
+#[test]
+fn a_process_that_is_starting_another_is_paused() {
+    let mut cluster = quick_cluster();
+    cluster.agent("n1", &["--runtime", "process"]);
+    let shell = Shell::admin(&cluster);
+    // The child opens this pipe before its program starts, and the parent waits for that.
+    let pipe = cluster.path().join("pipe").display().to_string();
+    shell.run(&format!("mkfifo {pipe}")).ok();
+    let script = format!(
+        "import os; os.posix_spawnp('sleep', ['sleep', '999'], {{}}, \
+         file_actions=[(os.POSIX_SPAWN_OPEN, 5, '{pipe}', os.O_RDONLY, 0)]); os.wait()"
+    );
+    cluster.submit(&format!(
+        "{{ job: db, replicas: 1, command: [/usr/bin/python3, -c, {script:?}], volumes: ['data:d'] }}"
+    ));
+    cluster.wait_healthy("db", 1);
+    let find = format!("pgrep --full '^/usr/bin/python3 .*{pipe}'");
+    shell.wait(&format!("{find} --count | grep -x 2"));
+    let _writer = shell
+        .start(&format!("sh -c \"until {find} --runstates T; do sleep 0.05; done; : > {pipe}\""));
+    shell.run("orch volume save data data.tar.gz").ok();
+}

@@ -16,6 +16,8 @@ use crate::agent::launch_spec::TaskKey;
 /// Signals are sent again this often, for processes that were started meanwhile.
 const STOP_INTERVAL: Duration = Duration::from_millis(20);
 const STOP_ATTEMPTS: u32 = 500;
+/// After `vfork`, a parent can't stop while its child is stopped. So all run again this often.
+const ATTEMPTS_PER_RESUME: u32 = 10;
 
 /// Resumes its task when it is dropped.
 pub(crate) struct PausedTask(TaskDir);
@@ -33,12 +35,15 @@ impl ProcessRuntime {
         let dir = self.task_dir(key);
         fs::write(dir.0.join("paused"), "")?;
         let task = PausedTask(dir);
-        for _ in 0..STOP_ATTEMPTS {
+        for attempt in 1..=STOP_ATTEMPTS {
             if task.signal(Signal::STOP)? {
                 return Ok(task);
             }
             if deadline.is_some_and(|at| at < Instant::now()) {
                 break;
+            }
+            if attempt.is_multiple_of(ATTEMPTS_PER_RESUME) {
+                task.signal(Signal::CONT)?;
             }
             std::thread::sleep(STOP_INTERVAL);
         }

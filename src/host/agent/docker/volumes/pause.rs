@@ -12,6 +12,9 @@ use crate::agent::probe::Suspension;
 use crate::agent::runtime::RuntimeError;
 use crate::model::name::AllocId;
 
+/// On a busy host with cgroup v1, runc sometimes gives up, and resumes the container.
+const FREEZE_ATTEMPTS: u32 = 5;
+
 /// Has to be ended. The caller has the locks of the volumes.
 pub(crate) struct ContainerPause<'p> {
     first: &'p VolumeOperation,
@@ -48,7 +51,14 @@ impl<'p> ContainerPause<'p> {
 
     pub(crate) async fn begin(&mut self) -> Result<(), RuntimeError> {
         for id in &self.container.cleanup.paused {
-            match self.first.engine().pause_container(id).await {
+            let mut paused = Ok(());
+            for _ in 0..FREEZE_ATTEMPTS {
+                paused = self.first.engine().pause_container(id).await;
+                if !paused.as_ref().is_err_and(|why| why.to_string().contains("unable to freeze")) {
+                    break;
+                }
+            }
+            match paused {
                 Ok(()) => self.paused.push(id.clone()),
                 // It has exited meanwhile.
                 Err(_) if !running(self.volumes).await?.contains_key(id) => {}
