@@ -290,7 +290,11 @@ engine_stop() {
     [ -d "/proc/$ENGINE_PID" ] || break
     sleep 0.25
   done
-  [ -z "$ENGINE_DATA" ] || [ -d "/proc/$ENGINE_PID" ] || rm -rf --one-file-system "$ENGINE_DATA"
+  if [ -n "$ENGINE_DATA" ] && [ ! -d "/proc/$ENGINE_PID" ]; then
+    # dockerd mounts its directory on itself. If it is killed, no later one removes that mount.
+    umount --recursive "$ENGINE_DATA" 2>/dev/null || true
+    rm -rf --one-file-system "$ENGINE_DATA" || warn "$ENGINE_DATA could not be removed"
+  fi
   ENGINE_PID=''
   rm -f "$ENGINE_LOG"
 }
