@@ -51,10 +51,13 @@ fn a_check_finds_failures_that_retries_hide_and_passes_a_good_version() {
     cluster.run(&web(1, 1, STEPS));
     let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
     wait_for(&runtime, &client, URL, "version 1");
-    let load = runtime.spawn(async move {
-        while matches!(get(&client, URL).await, Ok((200, _))) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    // A check needs 100 requests to each version, more than one client sends on a busy machine.
+    let load = [&client; 4].map(Clone::clone).map(|client| {
+        runtime.spawn(async move {
+            while matches!(get(&client, URL).await, Ok((200, _))) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
     });
 
     let broken = cluster.job_file(&format!("{BROKEN}{STEPS}  checks: {{ errors: 5% }}"));
@@ -69,7 +72,7 @@ fn a_check_finds_failures_that_retries_hide_and_passes_a_good_version() {
     let criteria = row["steps"]["check"]["criteria"].as_array().unwrap();
     assert_eq!(criteria.iter().filter(|one| one["result"] == "passed").count(), 4, "{row}");
     cluster.orch(&["logs", "smoke"]).ok().says(&["version 3 of 0"]);
-    assert!(!load.is_finished(), "a client has seen an error");
+    assert!(load.iter().all(|client| !client.is_finished()), "a client has seen an error");
     cluster.orch(&["deploy", "promote", "web"]).ok();
     cluster.orch(&["deploy", "status", "web", "-w"]).ok();
 
