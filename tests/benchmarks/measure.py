@@ -208,6 +208,8 @@ BENCHMARKS = {
         data="openb",
         timed=False,
     ),
+    # Not just after those with a million replicas: its p99 is then many times as high.
+    "latency": Benchmark(f"{SCHEDULE} --case latency --runs 3"),
     "store": Benchmark("orch bench store --servers 3 --outstanding 256 --runs 5"),
     "api": Benchmark("orch bench store --api --outstanding 256 --runs 3", insecure_and_secure),
     "schedule": Benchmark(MILLION),
@@ -215,7 +217,6 @@ BENCHMARKS = {
     "preemption": Benchmark(f"{MILLION} --case preemption"),
     "failover": Benchmark(f"{MILLION} --case failover"),
     "rules": Benchmark(f"{SCHEDULE} --allocations 200000 --case spread,affinity"),
-    "latency": Benchmark(f"{SCHEDULE} --case latency --runs 3"),
     "nodes": Benchmark("orch bench nodes --nodes 5000 --calm 10s"),
     "names": Benchmark("orch bench names --changes 50"),
     "workflow": Benchmark("orch bench workflow --workers 100 --servers 3 --waiting 0"),
