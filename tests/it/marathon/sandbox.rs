@@ -113,12 +113,13 @@ fn containers_have_a_sandbox_and_those_of_a_pod_share_localhost_and_volumes() {
     let script = "touch $(env | sed -n 's/^MESOS_SAND.*=//p')/ok && exec sleep 1000";
     let container = json!({ "type": "DOCKER", "docker": { "image": require_image() } });
     let more = json!({ "cmd": script, "container": container, "healthChecks": has_file("ok") });
-    marathon.deploy("/v2/apps/web", &sleeper("/web", more));
-    let label = format!("label=MESOS_TASK_ID={}", each(&marathon.tasks("/web", 1), "id")[0]);
+    // No other test has this name: all share the engine, and task IDs are unique only in a cluster.
+    marathon.deploy("/v2/apps/box", &sleeper("/box", more));
+    let label = format!("label=MESOS_TASK_ID={}", each(&marathon.tasks("/box", 1), "id")[0]);
     let id = docker(&["ps", "--quiet", "--filter", &label]).unwrap();
     docker(&["exec", id.trim(), "test", "-e", "/mnt/mesos/sandbox/ok"]).unwrap();
     let limit = crate::support::docker::inspect(id.trim())["HostConfig"]["Memory"].as_f64();
-    assert_eq!(limit, marathon.app("/web")["mem"].as_f64().map(|mem| (mem + 32.0) * 1_048_576.0));
+    assert_eq!(limit, marathon.app("/box")["mem"].as_f64().map(|mem| (mem + 32.0) * 1_048_576.0));
 
     let container = |name: &str, script: &str| {
         json!({
