@@ -66,7 +66,7 @@ use self::run::{RunOptions, SeedFailure, SeedOutcome};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What `scripts/test` runs. Each runs for at least 60 simulated seconds.
-const FIXED_SEEDS: &[u64] = &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 111];
+const FIXED_SEEDS: &[u64] = &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 19, 111];
 /// The simulated seconds of their storm.
 const FIXED_STORM: &str = "40";
 
