@@ -500,7 +500,14 @@ fn arb_command() -> impl Strategy<Value = Command> {
         }),
         node().prop_map(|name| Command::RemoveNode { node: name.parse().unwrap() }),
         Just(Command::RaiseFormat { format: format::FORMAT }),
-        prop::sample::select([formats::format_3::examples(), formats::later_commands()].concat()),
+        prop::sample::select(
+            [
+                formats::format_3::examples(),
+                formats::format_4::examples(),
+                formats::later_commands()
+            ]
+            .concat()
+        ),
         (job(), 1..4_u64, 0..4_u32, node())
             .prop_map(|(job, version, index, node)| place(&job, version, index, &node)),
         (0..12_u64).prop_map(|alloc| Command::StopAllocs {

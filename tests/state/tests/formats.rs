@@ -6,11 +6,14 @@
 //!   from format 3 on also its work, which decides where a log entry ends;
 //! - `NAME.snapshot`: the last snapshot.
 //!
-//! The logs of format 2 are also applied to a state of format 3, which has only their `NAME.txt`.
+//! The logs of `format_2` and `format_3` are also applied to a state of each later released format,
+//! which has only their `NAME.txt`.
 
 mod format_2;
 pub(super) mod format_3;
+pub(super) mod format_4;
 mod log;
+mod rules_4;
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Write as _};
@@ -41,6 +44,7 @@ use crate::model::project::SettingsPatch;
 use crate::model::quota::{Measure, Quota};
 use crate::model::role::{CustomRole, RoleBinding};
 use crate::model::secret::{SecretId, SecretVersion};
+use crate::model::source::SourceId;
 use crate::model::topic::Settlement;
 use crate::model::variable::Layer;
 use crate::model::volume::{VolumeId, VolumeIdentity};
@@ -67,10 +71,12 @@ use crate::state::proxies::ProxyChange;
 use crate::state::roles::RoleChange;
 use crate::state::runs::{HookSecret, RunChange, RunSelection, RunVerb};
 use crate::state::secrets::{Resealed, SecretChange};
-use crate::state::sources::{PreviewStep, SourceAction, SyncStep, WriteAction};
+use crate::state::sources::{PreviewStep, SourceAction, SyncFence, SyncStep, WriteAction};
 use crate::state::topics::{TopicChange, TopicOp};
 use crate::state::variables::{VariableChange, VariableEdit};
-use crate::state::volumes::{CopyId, FoundVolume, MoveChange, VolumeChange, VolumeListing};
+use crate::state::volumes::{
+    CopyId, FoundVolume, MoveChange, MoveStep, VolumeChange, VolumeListing,
+};
 use crate::state::znodes::{ZkExisting, ZkImportStep};
 
 type WriteLog = fn(&mut Log);
@@ -100,9 +106,14 @@ impl Scenario {
 
 fn scenarios() -> impl Iterator<Item = Scenario> {
     let all = [
-        (&format_2::SCENARIOS[..], format::SECOND, format::SECOND),
-        (&format_2::SCENARIOS[..], format::SECOND, format::THIRD),
-        (&format_3::SCENARIOS[..], format::THIRD, format::THIRD),
+        (&format_2::SCENARIOS[..], 2, 2),
+        (&format_2::SCENARIOS[..], 2, 3),
+        (&format_2::SCENARIOS[..], 2, 4),
+        (&format_3::SCENARIOS[..], 3, 3),
+        (&format_3::SCENARIOS[..], 3, 4),
+        (&format_4::SCENARIOS[..], 4, 4),
+        (&rules_4::SCENARIOS[..], 3, 3),
+        (&rules_4::SCENARIOS[..], 4, 4),
     ];
     all.into_iter().flat_map(|(logs, log_format, state_format)| {
         logs.iter().map(move |&(name, write)| Scenario { name, write, log_format, state_format })
@@ -111,71 +122,14 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 
 /// One example of each variant that was added after the last released format.
 pub(super) fn later_commands() -> Vec<Command> {
-    let id = VolumeId { name: "data".into(), is_process: false };
-    let copy = CopyId { node: "n1".parse().unwrap(), number: 0 };
-    let node = copy.node.clone();
-    let volume = FoundVolume {
-        id: id.clone(),
-        number: 0,
-        project: Default::default(),
-        identity: VolumeIdentity::assigned("1"),
-        size: Some(1),
-        has_driver: false,
-    };
-    let listing = VolumeListing {
-        node: node.clone(),
-        agent_id: 1,
-        since: 0,
-        has_containers: true,
-        has_processes: true,
-        volumes: vec![volume.clone()],
-    };
-    let nightly = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
-    let backup = CopyBackup {
-        backup: nightly.clone(),
-        series: "1".into(),
-        is_restored: true,
-        at: Timestamp(1),
-    };
-    let sealed = crate::model::certificate::RawBytes(vec![1]);
-    let changes = [
-        VolumeChange::RestoredFrom { node: node.clone(), volume: volume.clone(), backup },
-        VolumeChange::Listed(listing),
-        VolumeChange::Move(MoveChange::Drain { node: node.clone(), deadline: None }),
-        VolumeChange::Restored { node, volume },
-        VolumeChange::Removed { id: id.clone(), copy: copy.clone() },
-        VolumeChange::Reset { id, copies: vec![copy] },
-    ];
-    let name = || "n1".parse::<crate::model::name::NodeName>().unwrap();
-    let receiver =
-        crate::model::notification::ReceiverId { project: None, name: "ops".parse().unwrap() };
-    let others = [
-        ProxyChange::Report(name(), Vec::new()).into(),
-        ProxyChange::SetState(name(), crate::model::node::NodeState::Lost).into(),
-        ProxyChange::Remove(name()).into(),
-        BackupAction::Put { spec: BackupSpec::example().into(), sealed, start: true }.on(&nightly),
-        crate::state::roles::RoleChange::ExtendOlderThan(Timestamp(1)).into(),
-        FrameworkChange::Update { job: "etl".parse().unwrap(), epoch: 1, info: Default::default() }
-            .into(),
-        Command::SetNodeFault { node: name(), fault: Some("full".into()) },
-        NotificationChange::RecordPartial(receiver, 1, Vec::new(), "550".into()).into(),
-    ];
-    changes
-        .map(Command::from)
-        .into_iter()
-        .chain(others)
-        .chain(super::networks::later_changes(1, 2))
-        .chain(super::topics::later_changes())
-        .chain(super::sources::later_changes(2))
-        .collect()
+    Vec::new()
 }
 
 #[test]
 fn commands_are_encoded_as_released() {
     for scenario in scenarios() {
         if scenario.log_format == scenario.state_format {
-            let state = empty(scenario.state_format);
-            let mut log = Log { state, now: Timestamp(1_700_000_000_000), bytes: Vec::new() };
+            let mut log = Log::new(scenario.state_format);
             (scenario.write)(&mut log);
             golden(&scenario.log(), &log.bytes);
         }
@@ -201,16 +155,34 @@ fn released_entries_are_applied_as_released_after_each_snapshot() {
 }
 
 #[test]
+fn limits_are_applied_as_released() {
+    for format in [3, 4] {
+        let mut results = String::new();
+        for (name, write) in rules_4::LONG_SCENARIOS {
+            let mut log = Log::new(format);
+            write(&mut log);
+            let bytes = bytes_of(&log.state);
+            let read = snapshot::read(&mut bytes.as_slice()).unwrap();
+            assert_eq!(read.checksum(), log.state.checksum(), "{name} is read differently");
+            let digest = xxh3_64(&bytes) as u32;
+            writeln!(results, "{name} snapshot={digest:08x} work={}", log.work).unwrap();
+        }
+        golden(&format!("format-{format}/limits.txt"), results.as_bytes());
+    }
+}
+
+#[test]
 fn every_variant_has_a_pinned_example() {
-    assert!(format_3::examples().iter().all(|command| command.format() == format::THIRD));
+    assert!(format_3::examples().iter().all(|command| command.format() == 3));
+    assert!(format_4::examples().iter().all(|command| command.format() == 4));
     let later = later_commands();
-    assert!(later.iter().all(|command| command.format() > format::THIRD), "pin it instead");
+    assert!(later.iter().all(|command| command.format() > 4), "pin it instead");
     let mut found: BTreeSet<String> = later.iter().flat_map(variants_in).collect();
     for scenario in scenarios() {
         let transcript = text(&scenario.transcript());
         for ((_, request), line) in entries(&scenario.log()).iter().zip(transcript.lines()) {
             assert!(request.command.format() <= scenario.log_format, "{line}");
-            if scenario.state_format == format::THIRD && line.ends_with(" ok") {
+            if scenario.state_format == 4 && line.ends_with(" ok") {
                 found.extend(variants_in(&request.command));
             }
         }
@@ -247,6 +219,9 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<TopicOp>(),
         variants_of::<Settlement>(),
         variants_of::<VolumeChange>(),
+        variants_of::<MoveChange>(),
+        variants_of::<MoveStep>(),
+        variants_of::<BackupAction>(),
         variants_of::<ProxyChange>(),
     ];
     let missing: Vec<_> = all.iter().flatten().filter(|name| !found.contains(*name)).collect();
@@ -279,7 +254,16 @@ fn variant<T: Debug>(value: &T) -> String {
 fn variants_in(command: &Command) -> Vec<String> {
     let mut all = vec![variant(command)];
     match command {
-        Command::ChangeVolumes(change) => all.push(variant(&**change)),
+        Command::ChangeVolumes(change) => {
+            all.push(variant(&**change));
+            if let VolumeChange::Move(change) = &**change {
+                all.push(variant(change));
+                if let MoveChange::Step { step, .. } = change {
+                    all.push(variant(step));
+                }
+            }
+        }
+        Command::ChangeBackup(change) => all.push(variant(&change.action)),
         Command::ChangeProxies(change) => all.push(variant(&**change)),
         Command::ChangeAccess(change) => all.push(variant(&**change)),
         Command::ChangeCertificates(change) => all.push(variant(&**change)),
@@ -394,11 +378,7 @@ fn replay(scenario: &Scenario, between: fn(State) -> State) -> (String, State) {
             [codec::to_bytes(&reply).unwrap(), codec::to_bytes(&events).unwrap(), bytes_of(&state)]
                 .map(|bytes| xxh3_64(&bytes) as u32);
         let (word, count) = (request.command.as_str(), events.len());
-        let work = if scenario.state_format < format::THIRD {
-            String::new()
-        } else {
-            format!("work={work} ")
-        };
+        let work = if scenario.state_format < 3 { String::new() } else { format!("work={work} ") };
         writeln!(
             transcript,
             "{index} {word} reply={reply:08x} events={count}:{emitted:08x} snapshot={snapshot:08x} \

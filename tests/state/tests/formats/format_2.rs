@@ -671,7 +671,7 @@ fn zookeeper(log: &mut Log) {
         step(log, "merged", ZkImportStep::Abort { reason: "done".into(), generation, open: true });
     }
     // A migration needs a tree that no client has used.
-    let (length, checksum) = log.upload(&empty(format::SECOND));
+    let (length, checksum) = log.upload(&empty(2));
     log.apply(Command::RestoreCommit { length, checksum, keep_zk: false });
     for (name, end) in [("back", ZkImportStep::RolledBack), ("move", ZkImportStep::Finish)] {
         copy(log, name, true);

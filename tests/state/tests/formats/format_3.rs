@@ -7,7 +7,7 @@ use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::image::{Image, ImageUpdate};
 use crate::model::reason::Reason;
 use crate::model::schedule::RunTime;
-use crate::model::source::{SourceId, SyncRequest};
+use crate::model::source::SyncRequest;
 use crate::model::topic::{Message, Receipt, SubscriptionSpec, TopicRight, TopicSpec};
 use crate::model::workflow::StepQuestion;
 use crate::model::workflow::budget::parse_usage;
@@ -15,7 +15,7 @@ use crate::state::anomalies::AnomalyChange;
 use crate::state::autoscale::ScalingChange;
 use crate::state::ownership::SharedWith;
 use crate::state::runs::cache::{CacheLookup, ResultCheck};
-use crate::state::sources::{ItemContent, ItemWrite, SyncFence};
+use crate::state::sources::{ItemContent, ItemWrite};
 
 pub(super) const SCENARIOS: [(&str, WriteLog); 9] = [
     ("monitoring", traced_monitoring),
@@ -324,20 +324,15 @@ fn backlog(log: &mut Log) {
     log.finish_backlog();
 }
 
-fn sync(log: &mut Log, source: &SourceId, step: SyncStep) {
-    let epoch = log.state.sources().get(source).unwrap().epoch;
-    log.apply(SourceAction::Step(SyncFence { term: 1, epoch }, step).on(source));
-}
-
 fn syncs_and_previews(log: &mut Log) {
     let source = previews::parent();
     log.all(sources::changes(2).drain(..4));
     for action in [WriteAction::Orphan, WriteAction::Claim, WriteAction::Prune] {
         let write = ItemWrite { action, ..ItemWrite::put(ItemContent::Job(service("web", 1))) };
-        sync(log, &source, SyncStep::Write(1, vec![write]));
+        log.sync(&source, SyncStep::Write(1, vec![write]));
     }
     log.all(sources::changes(2).drain(3..5));
-    sync(log, &source, SyncStep::Health("c1".into(), true));
+    log.sync(&source, SyncStep::Health("c1".into(), true));
     let drift = Command::ScaleJob { job: id("web"), replicas: 2 };
     log.request(&Request { by: Some("ann".into()), ..drift.into() });
     let report = log.state.sources().get(&source).unwrap().reports[0].index;
@@ -352,15 +347,15 @@ fn syncs_and_previews(log: &mut Log) {
         SourceAction::Request(SyncRequest { by: "ann".into(), commit: None, prune: true }),
     ];
     log.all(actions.map(|action| action.on(&source)));
-    sync(log, &source, SyncStep::Decline("no".into()));
+    log.sync(&source, SyncStep::Decline("no".into()));
     log.apply(SourceAction::Remove.on(&source));
     // The life of a preview.
     log.all(previews::changes(log.state.stamp().index + 1).drain(..3));
     let (preview, _) = log.state.preview(&source, "pr/1").unwrap();
-    sync(log, &preview, SyncStep::Preview(PreviewStep::Update));
+    log.sync(&preview, SyncStep::Preview(PreviewStep::Update));
     let changed = [("pr/1".to_owned(), None)].into();
-    sync(log, &source, SyncStep::Preview(PreviewStep::Branches { changed, error: None }));
-    sync(log, &preview, SyncStep::Preview(PreviewStep::End));
+    log.sync(&source, SyncStep::Preview(PreviewStep::Branches { changed, error: None }));
+    log.sync(&preview, SyncStep::Preview(PreviewStep::End));
 }
 
 fn messages(log: &mut Log) {
@@ -429,8 +424,8 @@ fn imports(log: &mut Log) {
     );
     step(log, ZkImportStep::CutOver { at: S, attempt: Some(0), grace: Some(Millis(9000)) });
     step(log, ZkImportStep::Finish);
-    let (length, checksum) = log.upload(&empty(format::THIRD));
+    let (length, checksum) = log.upload(&empty(3));
     log.apply(Command::RestoreCommit { length, checksum, keep_zk: true });
-    let (length, checksum) = log.upload(&empty(format::THIRD));
+    let (length, checksum) = log.upload(&empty(3));
     log.apply(SecretChange::RestoreWithoutKeys { length, checksum, keep_zk: true });
 }

@@ -7,6 +7,8 @@ pub(super) struct Log {
     pub(super) state: State,
     pub(super) now: Timestamp,
     pub(super) bytes: Vec<u8>,
+    /// Of all entries.
+    pub(super) work: u64,
 }
 
 pub(super) fn parsed<T: std::str::FromStr<Err: Debug>>(text: &str) -> T {
@@ -26,11 +28,16 @@ pub(super) fn project(name: &str) -> Layer {
 }
 
 impl Log {
+    pub(super) fn new(format: u32) -> Self {
+        Self { state: empty(format), now: Timestamp(1_700_000_000_000), bytes: Vec::new(), work: 0 }
+    }
+
     pub(super) fn request(&mut self, request: &Request) {
         let bytes = entry(self.now, request);
         self.bytes.extend((bytes.len() as u32).to_be_bytes());
         self.bytes.extend(bytes);
-        self.state.apply(Stamp { index: self.state.stamp().index + 1, at: self.now }, request);
+        let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
+        self.work += self.state.apply(stamp, request).work;
         self.now = self.now + Millis(1);
     }
 
@@ -46,6 +53,12 @@ impl Log {
         while self.state.backlog() > 0 {
             self.apply(Command::Continue);
         }
+    }
+
+    pub(super) fn register(&mut self, node: &str, version: &str) {
+        let mut spec = Node::example(node).spec;
+        spec.version = version.into();
+        self.apply(Command::RegisterNode { spec });
     }
 
     pub(super) fn submit(&mut self, yaml: &str) {
@@ -112,6 +125,11 @@ impl Log {
         self.edit(layer, path, json(value, None));
     }
 
+    pub(super) fn sync(&mut self, source: &SourceId, step: SyncStep) {
+        let epoch = self.state.sources().get(source).unwrap().epoch;
+        self.apply(SourceAction::Step(SyncFence { term: 1, epoch }, step).on(source));
+    }
+
     /// Uploads a snapshot; returns its length and checksum.
     pub(super) fn upload(&mut self, saved: &State) -> (u64, u64) {
         let bytes = bytes_of(saved);
@@ -120,15 +138,19 @@ impl Log {
         summary
     }
 
-    /// Places cells that wait for a node, and replicas that lack their current version.
     pub(super) fn place(&mut self) {
+        self.place_on("n1");
+    }
+
+    /// Places cells that wait for a node, and replicas that lack their current version.
+    pub(super) fn place_on(&mut self, node: &str) {
         let mut placements = Placements::default();
         for (id, job) in self.state.jobs() {
             let row = |version, index, step| Placement {
                 job: id.clone(),
                 version,
                 index,
-                node: parsed("n1"),
+                node: parsed(node),
                 ports: Vec::new(),
                 gpus: Vec::new(),
                 previous: None,
@@ -193,13 +215,21 @@ impl Log {
 
     /// Reports on all allocations, a few in each entry; returns whether there was anything new.
     pub(super) fn report(&mut self) -> bool {
-        let live = self.state.jobs().flat_map(|(id, _)| self.state.live_of(id));
-        let reports: Vec<_> = live.filter_map(|alloc| self.next_report(alloc)).collect();
-        for reports in reports.chunks(3) {
-            let (node, agent_id) = (parsed("n1"), Node::example("n1").agent_id);
-            self.apply(Command::ReportAllocs { node, agent_id, reports: reports.to_vec() });
+        let before = self.state.stamp().index;
+        for name in ["n1", "n2"] {
+            let node = Node::example(name);
+            let live = self.state.jobs().flat_map(|(id, _)| self.state.live_of(id));
+            let own = live.filter(|alloc| alloc.node == node.name);
+            let reports: Vec<_> = own.filter_map(|alloc| self.next_report(alloc)).collect();
+            for reports in reports.chunks(3) {
+                self.apply(Command::ReportAllocs {
+                    node: node.name.clone(),
+                    agent_id: node.agent_id,
+                    reports: reports.to_vec(),
+                });
+            }
         }
-        !reports.is_empty()
+        self.state.stamp().index > before
     }
 
     /// Places and reports until nothing is left to do.
