@@ -13,6 +13,9 @@
 //! From release 0.3.0 on there is also `docker-agent.tar.gz`: the data directory of node `n3`,
 //! which has containers on a cluster network.
 //!
+//! From release 0.4.0 on there is also `repositories.tar.gz`: the repository of backup `nightly`,
+//! with a volume that has since moved from `n1` to `n2`.
+//!
 //! They are opened at the time at which they were made: deadlines and times to live continue from
 //! there, and no certificate has expired.
 
@@ -23,6 +26,7 @@ use std::path::{Path, PathBuf};
 use orch::clock::SystemClock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tempfile::TempDir;
 
 use super::seen::{assert_found, everything, forget, tables};
 use crate::proxy::certificates::issuer;
@@ -46,13 +50,20 @@ pub const PASSWORDS: [&str; 2] = ["hush-first", "hush-second"];
 pub const KEPT_LINE: &str = "a line that is kept";
 /// The host name for which an operator has added a certificate.
 pub const HOST: &str = "web.example";
+/// Where `n1` has the repositories of backups. The state has this path, so it can't be a random one.
+pub const REPOSITORIES: &str = "/tmp/orch-fixture-repositories";
+/// The content of the file in volume `rows`.
+pub const SAVED_LINE: &str = "a line that is saved";
 
-/// Fields of replies that a restore from another cluster changes: it pauses pools, measures the
-/// health of sources again, and brings no keys of nodes back.
-const RESET_BY_RESTORE: [(&str, &[&str]); 3] = [
+/// Fields of replies that a restore from another cluster changes: it pauses pools and backups,
+/// measures the health of sources again, and brings no keys of nodes, proxies or moves back.
+const RESET_BY_RESTORE: [(&str, &[&str]); 6] = [
+    ("/v1/backups/nightly", &["status", "next_run_at"]),
     ("/v1/pools", &["state", "warnings"]),
+    ("/v1/proxies", &["lost"]),
     ("/v1/sources/shop?project=shop", &["healthy_since"]),
     ("/v1/tunnels", &["port", "public_key"]),
+    ("/v1/volume-moves", &["items"]),
 ];
 
 /// What is in a fixture.
@@ -110,6 +121,17 @@ pub fn now() -> i64 {
 /// Where fixtures are.
 pub fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
+}
+
+/// Creates [`REPOSITORIES`] anew, until the result is dropped.
+pub fn create_repositories() -> TempDir {
+    let path = Path::new(REPOSITORIES);
+    if path.exists() {
+        std::fs::remove_dir_all(path).unwrap();
+    }
+    let mut builder = tempfile::Builder::new();
+    builder.prefix(path.file_name().unwrap()).rand_bytes(0);
+    builder.tempdir_in(path.parent().unwrap()).unwrap()
 }
 
 fn releases() -> Vec<(PathBuf, Manifest)> {
@@ -198,6 +220,18 @@ fn has_its_secret(cluster: &Cluster) {
     cluster.check_leaks_on_drop();
     let get = ["secret", "get", "password", "--project", "shop"];
     assert_eq!(cluster.orch(&get).ok().stdout.trim_end(), PASSWORDS[1]);
+}
+
+/// With the key that the state has, and the repository that the release has written.
+fn restores_its_volume(cluster: &Cluster, archive: &Path) {
+    unpack(archive, Path::new(REPOSITORIES));
+    cluster.orch(&["backup", "ls", "nightly"]).ok().says(&["rows"]);
+    cluster.orch(&["backup", "restore", "nightly", "rows", "--as", "trial", "--node", "n1"]).ok();
+    // The outdated copy is still there too.
+    for volume in ["trial", "rows"] {
+        let file = cluster.member("n1").data_dir.join("volumes").join(volume).join("file");
+        assert_eq!(std::fs::read_to_string(file).unwrap(), SAVED_LINE);
+    }
 }
 
 /// Each project that a job names is there: active, and without a quota.
@@ -361,13 +395,14 @@ fn the_backup_of_every_release_is_restored() {
 fn the_files_of_servers_agents_and_proxies_of_every_release_are_used() {
     let secure = |(path, mut manifest): (PathBuf, Manifest)| {
         let (cluster, _) = manifest.secure.is_some().then(|| server_at(&manifest))?;
-        Some((path, cluster, manifest.secure.take()?))
+        Some((path, cluster, manifest.version, manifest.secure.take()?))
     };
     let mut opened = 0;
-    for (path, mut cluster, manifest) in releases().into_iter().filter_map(secure) {
+    for (path, mut cluster, version, manifest) in releases().into_iter().filter_map(secure) {
         let source = path.display().to_string();
+        let _repositories = create_repositories();
         // Without join tokens: they have their certificates.
-        cluster.add_agent("n1", &AGENT_FLAGS);
+        cluster.add_agent("n1", &[&AGENT_FLAGS[..], &["--volume-root", REPOSITORIES]].concat());
         let proxy = cluster.add_proxy("p1", &[]);
         for (name, archive) in [("s1", "data"), ("n1", "agent"), ("p1", "proxy")] {
             unpack(&path.join(format!("{archive}.tar.gz")), &cluster.member(name).data_dir);
@@ -424,6 +459,9 @@ fn the_files_of_servers_agents_and_proxies_of_every_release_are_used() {
         cluster.wait_for_proxy("p1");
         for (line, part) in &manifest.outputs {
             wait_for_output(&cluster, line, part);
+        }
+        if !["0.2.0", "0.3.0"].contains(&version.as_str()) {
+            restores_its_volume(&cluster, &path.join("repositories.tar.gz"));
         }
         for name in ["s1", "n1", "p1"] {
             let log = cluster.log(name);

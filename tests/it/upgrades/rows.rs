@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The rows that contain an enum, and the file of each.
-const NESTED: [(&str, &str); 18] = [
+const NESTED: [(&str, &str); 20] = [
     ("Access", "access.rs"),
     ("Alert", "alerts.rs"),
     ("Budget", "budgets/table.rs"),
     ("Certificate", "certificates.rs"),
     ("Framework", "frameworks/table.rs"),
+    ("History", "history.rs"),
     ("Marathon", "marathon/table.rs"),
     ("MesosMaster", "mesos_masters.rs"),
     ("Network", "networks.rs"),
@@ -22,20 +23,30 @@ const NESTED: [(&str, &str); 18] = [
     ("Secret", "secrets.rs"),
     ("Source", "sources/table.rs"),
     ("Topic", "topics/rows.rs"),
+    ("Volume", "volumes/table.rs"),
     ("Zk", "znodes/rows.rs"),
 ];
 
 /// The tables whose rows are all of one kind.
-const PLAIN: [&str; 3] = ["Anomaly", "Backup", "Pool"];
+const PLAIN: [&str; 5] = ["Anomaly", "Backup", "BackupPlan", "Pool", "Proxy"];
 
-/// Rows that no client can leave in a snapshot.
-const EXEMPT: [&str; 4] = [
+/// The row that contains that of a table.
+const SAME_ALERT: &str = "SameAlert";
+
+/// Rows that no client can leave in the snapshot of one small cluster.
+const EXEMPT: [&str; 8] = [
+    // Exist only after 20,000 events; `tests/state` pins them.
+    "History::Event",
+    "History::Expired",
     // Exists only between two entries of one request; `tests/golden` has it.
     "Part",
     // Is the rest of a request, with which the leader continues at once.
     "Remainder",
     // Exists only between two entries of one write of a variable.
     "Reservation",
+    // Need an upgrade, or the snapshot of another cluster; `tests/golden` has them.
+    "Volume::Awaited",
+    "Volume::FormerCluster",
     // Is written into checksums only.
     "Zk::Digest",
 ];
@@ -44,7 +55,10 @@ const EXEMPT: [&str; 4] = [
 pub fn assert_complete(snapshots: &[&[u8]]) {
     let found: BTreeSet<_> = snapshots.iter().flat_map(|snapshot| variants(snapshot)).collect();
     let own = declared("snapshot.rs").into_iter();
-    let own = own.map(|(row, content)| (row, content.contains("Row")));
+    let own = own.map(|(row, content)| {
+        let is_nested = content.contains("Row") && row != SAME_ALERT;
+        (row, is_nested)
+    });
     let tables = tables().into_iter().map(|row| (row.clone(), !PLAIN.contains(&row.as_str())));
     let mut missing = Vec::new();
     for (row, is_nested) in own.chain(tables) {
@@ -121,7 +135,11 @@ pub fn variants(state: &[u8]) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     while !found.contains("End") {
         let mut row = block(&mut rest, 0);
-        let name = variant(&mut row);
+        let mut name = variant(&mut row);
+        if name == SAME_ALERT {
+            found.insert(name);
+            name = variant(&mut row);
+        }
         found.insert(if NESTED.iter().any(|(nested, _)| *nested == name) {
             format!("{name}::{}", variant(&mut row))
         } else {

@@ -17,6 +17,7 @@ command: [sleep, "100000"]
 stop_signal: SIGKILL
 config: { /etc/app.conf: { template: "host: ${{ var.db.host }}" } }
 networks: { back: { scope: cluster, aliases: [sql] } }
+endpoint_mode: vip
 resources: { cpu: 0.1, memory: 16Mi }
 ---
 job: warm

@@ -2,6 +2,7 @@
 
 mod containers;
 mod tables;
+mod volumes;
 
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -13,8 +14,8 @@ use orch::jute::{Acl, op};
 use serde_json::{Value, json};
 
 use super::fixtures::{
-    AGENT_FLAGS, HOST, KEPT_LINE, Manifest, PASSWORDS, SecureManifest, add_server, audit_rows,
-    directory, marathon, now, wait_for_output,
+    AGENT_FLAGS, HOST, KEPT_LINE, Manifest, PASSWORDS, REPOSITORIES, SecureManifest, add_server,
+    audit_rows, create_repositories, directory, marathon, now, wait_for_output,
 };
 use super::rows;
 use super::seen::{assert_found, everything, tables};
@@ -121,9 +122,12 @@ scratch: ["tmp:tmp"]
 resources: { cpu: 0.1, memory: 16Mi }
 "#;
 
-/// Commands that show the fetch cache and the volume of `n1`, and the access log of `p1`.
-const OUTPUTS: [(&str, &str); 2] =
-    [("logs keeper --since 1h", "a fetched line"), ("logs --proxy front", "/logged")];
+/// Commands that show the fetch cache and the volumes of `n1`, and the access log of `p1`.
+const OUTPUTS: [(&str, &str); 3] = [
+    ("logs keeper --since 1h", "a fetched line"),
+    ("logs --proxy front", "/logged"),
+    ("volume status rows", "on n1: outdated"),
+];
 
 /// The kinds of files that each archive must have, by a part of their path.
 ///
@@ -164,7 +168,9 @@ const FILES: [(&str, &str, &[&str]); 4] = [
             "services",
             "steps/",
             "sandboxes/",
-            "volumes/",
+            "volumes/data/",
+            "volumes/.data",
+            "volumes/rows/",
             "fetched/",
         ],
     ),
@@ -185,6 +191,7 @@ fn fixture() {
     Namespace::new("fixture").enter();
     // The state keeps the ports of some test servers. Other tests never get these.
     std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "10000 19999").unwrap();
+    let repositories = create_repositories();
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let zookeeper = add_server(&mut cluster, "s1");
@@ -212,6 +219,8 @@ fn fixture() {
     tables::topics(&cluster);
     tables::framework(&cluster);
     work(&mut cluster);
+    volumes::save_and_move(&cluster);
+    orch(&cluster, "node eligible n2 off");
     containers::run(&mut cluster);
     tables::wait_for_anomaly(&cluster);
     // What they run is not missed for a day.
@@ -254,6 +263,8 @@ fn fixture() {
     for (member, archive, kinds) in FILES {
         pack(&cluster.member(member).data_dir, kinds, &target.join(archive));
     }
+    let kinds = ["config", "keys/", "index/", "snapshots/", "data/"];
+    pack(repositories.path(), &kinds, &target.join("repositories.tar.gz"));
     let manifest = Manifest {
         version: version.to_owned(),
         at: now(),
@@ -340,7 +351,8 @@ fn earlier_measurements(cluster: &mut Cluster) -> Vec<i64> {
         cluster.start_member("s1");
         if times.is_empty() {
             let names = cluster.add_agent("n1", &AGENT_FLAGS).port(5353);
-            cluster.arguments("n1").extend(["--dns-addr".to_owned(), names.to_string()]);
+            let flags = format!("--dns-addr {names} --volume-root {REPOSITORIES}");
+            cluster.arguments("n1").extend(flags.split(' ').map(str::to_owned));
             cluster.set_binary("n1", copy_of_program(cluster));
         }
         let renewal = (days > 0).then_some("2000");
@@ -386,6 +398,8 @@ fn access(cluster: &Cluster) -> String {
     orch(cluster, "project create lab --isolate");
     orch(cluster, "project create resting");
     orch(cluster, "project pause resting");
+    orch(cluster, "project create gone");
+    orch(cluster, "project delete gone");
     for password in PASSWORDS {
         cluster.put_secret(&["password", "--project", "shop"], password).ok();
     }
@@ -616,7 +630,6 @@ fn work(cluster: &mut Cluster) {
         if all && ended("stopped", "stopped") { Ok(()) } else { Err(rows.to_string()) }
     });
     cluster.wait_healthy("shop/till", 1);
-    orch(cluster, "node eligible n2 off");
 }
 
 fn deployed(cluster: &Cluster, job: &str, status: &str) {

@@ -1,4 +1,4 @@
-//! The tables that came with format 3, and what clients read of them.
+//! The tables that came with formats 3 and 4, and what clients read of them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::support::zookeeper_client::{Client, mode};
 use crate::support::{Cluster, LoopbackAddress, wait_until};
 
 /// Paths for the manifest, each with its fields that change while a server runs alone.
-const READS: [(&str, &[&str]); 18] = [
+const READS: [(&str, &[&str]); 22] = [
     (
         "/frameworks?framework_id=etl-0001",
         &["active", "connected", "registered_time", "reregistered_time"],
@@ -25,18 +25,22 @@ const READS: [(&str, &[&str]); 18] = [
     ("/v1/alerts?name=Always", &[]),
     ("/v1/alerts?name=NodeLost", &["annotations", "summary", "value"]),
     ("/v1/anomalies", &[]),
+    ("/v1/backups/nightly", &["message"]),
     ("/v1/costs", &["since", "projection", "message"]),
     ("/v1/jobs/broken", &["message"]),
     ("/v1/jobs/elastic", &["message"]),
     ("/v1/networks", &[]),
     ("/v1/pools", &[]),
     ("/v1/projects/shop", &[]),
+    ("/v1/proxies", &[]),
     ("/v1/receivers", &["queued"]),
     ("/v1/silences", &[]),
     ("/v1/sources/shop?project=shop", &["message"]),
+    ("/v1/topic-limit", &[]),
     ("/v1/topics/orders?project=shop", &["oldest_seconds"]),
     ("/v1/topics/orders/messages?project=shop&from=1", &[]),
     ("/v1/tunnels", &[]),
+    ("/v1/volume-moves", &["message"]),
 ];
 
 const RULES: &str = r#"
@@ -164,6 +168,7 @@ pub fn source(cluster: &Cluster) {
 /// A topic with messages that are acknowledged, unread and delayed.
 pub fn topics(cluster: &Cluster) {
     for line in [
+        "limit 2Gi",
         "create orders -p shop --keep 7d",
         "grant shop/orders --to lab --can subscribe",
         "publish shop/orders one --key customer --id first",
