@@ -23,8 +23,8 @@ use super::overlay::ClusterNetwork;
 use super::store::{AgentIdentity, AgentStore};
 use super::{facts, sessions};
 use crate::clock::SharedClock;
-use crate::env::Env;
 use crate::env::retry::Backoff;
+use crate::env::{Env, Offload};
 use crate::limits::{
     AGENT_QUEUE_MAX, AGENT_SERVERS_MAX, AGENT_SESSIONS_MAX, RPC_MESSAGE_BYTES_MAX,
 };
@@ -140,6 +140,7 @@ impl From<Status> for StreamEnd {
 pub(super) struct LeaderLink {
     name: NodeName,
     clock: SharedClock,
+    offload: Offload,
     net: SharedNet,
     store: Arc<AgentStore>,
     identity: AgentIdentity,
@@ -189,6 +190,7 @@ impl LeaderLink {
         let this = Self {
             name: config.name.clone(),
             clock: env.clock,
+            offload: env.offload,
             net: env.members,
             usage,
             output,
@@ -676,7 +678,7 @@ impl LeaderStream {
 
     fn open_session(&self, link: &LeaderLink, open: OpenSession) {
         let (client, events) = (self.client.clone(), link.events.clone());
-        let parts = (link.clock.clone(), link.output.clone(), link.network.clone());
+        let parts = (link.clock.clone(), link.offload, link.output.clone(), link.network.clone());
         let permit = link.sessions.clone().try_acquire_owned().ok();
         tokio::spawn(async move {
             let refused = permit.is_none();

@@ -138,7 +138,8 @@ impl VolumeTransfer<'_> {
         let facts =
             self.store.facts(exists.then_some(&self.request.name), self.request.sizes).await?;
         for path in &self.request.host_paths {
-            if !tokio::fs::try_exists(path).await.unwrap_or(false) {
+            let mounted = std::path::PathBuf::from(path);
+            if !self.session.offload.run(move || mounted.exists()).await.unwrap_or(false) {
                 return Err(refused(&format!(
                     "a job mounts {path}, which is missing; copy it there"
                 )));

@@ -23,6 +23,7 @@ use super::overlay::ClusterNetwork;
 use super::runtime::{LogQuery, OutputLine, OutputPosition, RuntimeError};
 use super::view::TaskView;
 use crate::clock::SharedClock;
+use crate::env::Offload;
 use crate::limits::{
     ADOPT_TASKS_MAX, LOG_CONDITIONS_MAX, LOG_CONTEXT_LINES_MAX, LOG_SEARCH_TIMEOUT_MS,
     LOG_TAIL_LINES_MAX, SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
@@ -82,7 +83,7 @@ pub(super) async fn run(
     mut client: AgentsClient<Channel>,
     open: OpenSession,
     events: mpsc::Sender<Event>,
-    (clock, output, network): (SharedClock, Option<TaskLogStore>, ClusterNetwork),
+    (clock, offload, output, network): (SharedClock, Offload, Option<TaskLogStore>, ClusterNetwork),
     refused: bool,
 ) {
     let (frames, outgoing) = mpsc::channel(SESSION_QUEUE_MAX);
@@ -94,7 +95,7 @@ pub(super) async fn run(
         Ok(answer) => answer.into_inner(),
         Err(error) => return tracing::debug!(%error, "the server did not accept a session"),
     };
-    let session = AgentSession { frames: frames.clone(), events, clock, output, network };
+    let session = AgentSession { frames: frames.clone(), events, clock, offload, output, network };
     let outcome = if refused {
         Err(SessionFailure("refused", "too many sessions are open on this node".to_owned()))
     } else {
@@ -122,6 +123,7 @@ pub(super) struct AgentSession {
     frames: mpsc::Sender<SessionFrame>,
     pub(super) events: mpsc::Sender<Event>,
     pub(super) clock: SharedClock,
+    pub(super) offload: Offload,
     pub(super) output: Option<TaskLogStore>,
     pub(super) network: ClusterNetwork,
 }
@@ -283,7 +285,7 @@ impl AgentSession {
             text => {
                 let ignore_case = request.ignore_case;
                 let compile = move || Pattern::new(&text, ignore_case);
-                let compiled = tokio::task::spawn_blocking(compile).await;
+                let compiled = self.offload.run(compile).await;
                 let compiled =
                     compiled.map_err(|error| SessionFailure("failed", error.to_string()))?;
                 Some(compiled.map_err(|error| {

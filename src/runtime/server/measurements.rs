@@ -138,7 +138,7 @@ impl MetricsStore {
                 tracing::info!("{notice}");
             }
             was_capped = notice.is_some();
-            let kept = tokio::task::spawn_blocking(move || {
+            let kept = consensus.env().offload.run(move || {
                 for batch in state_series::sample(&state, at, time).chain(alert_series(&state, at))
                 {
                     let now = i64::try_from(clock.now().0).unwrap_or_default();
@@ -385,7 +385,7 @@ impl v1::history_server::History for MetricsStore {
         let packed = request.into_inner().batch;
         let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
         let now = millis(&self.0.consensus);
-        let taken = tokio::task::spawn_blocking(move || {
+        let taken = self.0.consensus.env().offload.run(move || {
             let batch = SampleBatch::unpack(&packed).map_err(|error| invalid(&error))?;
             let node = batch.instance.parse().map_err(|error| invalid(&error))?;
             validate::own_node(caller.as_ref(), &node)?;

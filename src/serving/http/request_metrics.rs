@@ -1,11 +1,10 @@
 //! Records metrics of every request, and turns panics into responses.
 
-use std::time::Instant;
-
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use tokio::time::Instant;
 
 use crate::control::{Context, Problem};
 use crate::http::reply::ProblemResponse;

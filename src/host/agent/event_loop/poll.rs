@@ -225,6 +225,7 @@ impl EventLoop {
             }
             let (owner, began) = (owner.clone(), self.time.now());
             let sandboxes = self.sandboxes.clone();
+            let offload = self.offload;
             self.spawn(async move {
                 let mut used = runtime.disk_used(&owner).await.unwrap_or_else(|error| {
                     tracing::debug!(%error, "can't measure disk usage");
@@ -235,7 +236,7 @@ impl EventLoop {
                         used.iter_mut().for_each(|(key, used)| *used += sandboxes.disk_used(key));
                         used
                     };
-                    used = tokio::task::spawn_blocking(add).await.unwrap_or_default();
+                    used = offload.run(add).await.unwrap_or_default();
                 }
                 Some(Event::DiskUsed { runtime: word, began, used })
             });

@@ -227,7 +227,7 @@ impl v1::endpoints_server::Endpoints for EndpointService {
         }
         let updates = self.subscribe();
         let (this, request) = (self.clone(), request.into_inner());
-        let first = tokio::task::spawn_blocking(move || this.initial_updates(&request)).await;
+        let first = self.consensus.env().offload.run(move || this.initial_updates(&request)).await;
         let first = first.map_err(|_| Status::unavailable("this server is stopping"))?;
         let (first, position) =
             first.ok_or_else(|| Status::unavailable("this server is behind; try another"))?;
@@ -276,8 +276,8 @@ impl EndpointSubscription {
                 Err(RecvError::Lagged(_)) => {
                     let board = self.service.clone();
                     let nothing = v1::FollowRequest::default();
-                    let all =
-                        tokio::task::spawn_blocking(move || board.initial_updates(&nothing)).await;
+                    let offload = board.consensus.env().offload;
+                    let all = offload.run(move || board.initial_updates(&nothing)).await;
                     let (all, position) = all.ok()??;
                     self.first = all.into_iter();
                     self.position = position;
