@@ -1,5 +1,7 @@
 //! Compresses the built pages, once for all servers that send them.
 
+#![expect(clippy::disallowed_methods, reason = "a build script")]
+
 use std::fmt::Write as _;
 use std::fs;
 use std::io::Write as _;

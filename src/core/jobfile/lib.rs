@@ -6,6 +6,8 @@
 //! itself; the files of `env_file` come from a [`FileLoader`]. Start at [`read`]; the valid keys
 //! are in `keys`. `compose` reads Compose files, and `writer` writes a job as a job file.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_model::{self as model, limits};
 
 pub mod compose;

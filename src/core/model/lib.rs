@@ -2,6 +2,8 @@
 //!
 //! Start at `job` for what users submit, at `allocation` for one placement of a replica on a node.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 pub mod limits;
 
 use crate as model;

@@ -8,6 +8,8 @@
 //!
 //! Start at [`translate`].
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_jobfile as jobfile;
 use orch_marathon as marathon;
 use orch_model as model;

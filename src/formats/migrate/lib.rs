@@ -3,6 +3,8 @@
 //!
 //! They return the data in the other system's own format; modules such as `marathon` translate it.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_env::{self as env, net};
 use orch_jute as jute;
 

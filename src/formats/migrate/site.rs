@@ -122,6 +122,7 @@ impl MesosAgent {
 }
 
 /// Reads a file, or from a URL the first of two paths that exists.
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 async fn read_json(http: &Client, source: &str, paths: [&str; 2]) -> Result<Value, String> {
     if !source.contains("://") {
         let mut text = String::new();

@@ -366,6 +366,7 @@ fn with_files(path: &Path) -> Result<PathBuf, DataDirError> {
 }
 
 /// Files with the name `kind.<zxid in hex>` and the suffix of a compression; oldest first.
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 fn files(path: &Path, kind: &str) -> Result<Vec<ZxidFile>, DataDirError> {
     let failed = |source| DataDirError::Open { path: path.to_owned(), source };
     let mut found = Vec::new();
@@ -389,6 +390,7 @@ fn zxid_of(name: &str, kind: &str) -> Option<i64> {
     i64::from_str_radix(hex, 16).ok().filter(|zxid| *zxid >= 0)
 }
 
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 fn open(path: &Path) -> Result<File, DataDirError> {
     File::open(path).map_err(|source| DataDirError::Open { path: path.to_owned(), source })
 }

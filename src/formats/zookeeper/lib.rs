@@ -2,6 +2,8 @@
 //! other ensembles, data files, `zoo.cfg`, and the settings and authentication mechanisms (`config`,
 //! `login`, `tls`) of the endpoint, which is in the package `zkserver`.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use crate as zookeeper;
 use orch_auth as auth;
 use orch_env::net;

@@ -4,6 +4,8 @@
 //! proportion to their reservations. A group is named by its path below the root, or below each
 //! controller.
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 pub(super) mod container;
 pub(super) mod memory;
 pub(super) mod systemd;

@@ -1,6 +1,8 @@
 //! Files whose contents come with the job: written before a task starts, and again while it runs if its
 //! job asks for a signal.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
+
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};

@@ -77,6 +77,7 @@ impl SelfDrain {
     }
 
     /// Ends the drain of the previous agent.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     async fn resume(&mut self) {
         let Ok(text) = std::fs::read_to_string(&self.file) else { return };
         let deadline = Millis(text.parse().unwrap_or_default());
@@ -125,6 +126,7 @@ impl SelfDrain {
     ///
     /// # Errors
     /// If no server confirms it.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) async fn finish(&mut self) -> Result<(), AgentError> {
         let Some(deadline) = self.deadline else { return Ok(()) };
         let step = if self.keep_node { Step::SignOff } else { Step::Remove };

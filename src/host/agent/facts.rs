@@ -150,6 +150,7 @@ fn cores() -> usize {
 }
 
 /// Total and available memory in bytes.
+#[expect(clippy::disallowed_methods, reason = "the simulation overrides the resources")]
 fn memory_info() -> (u64, u64) {
     let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let of = |key: &str| {
@@ -171,6 +172,7 @@ fn disk(path: &Path) -> Option<(u64, u64)> {
 }
 
 /// NVIDIA's driver has one device file per GPU.
+#[expect(clippy::disallowed_methods, reason = "the simulation overrides the resources")]
 fn gpus(devices: &Path) -> u32 {
     let entries = fs::read_dir(devices).into_iter().flatten().flatten();
     let number = |name: std::ffi::OsString| -> Option<u32> {
@@ -191,6 +193,7 @@ pub(super) fn add_gpu_model(attributes: &mut BTreeMap<String, String>) -> bool {
 }
 
 /// The model of all GPUs; none if they differ, since a replica may get any of them.
+#[expect(clippy::disallowed_methods, reason = "the same in every run on a machine")]
 fn gpu_model(driver: &Path) -> Option<String> {
     let mut models = fs::read_dir(driver).ok()?.flatten().map(|device| {
         let text = fs::read_to_string(device.path().join("information")).ok()?;
@@ -225,6 +228,7 @@ impl HostUsage {
     }
 
     /// The cores that a container with a CPU limit has used since the last call.
+    #[expect(clippy::disallowed_methods, reason = "only a real host is measured")]
     fn container_cpu(&mut self) -> Option<f64> {
         let time = self.container.as_ref()?.cpu_time()?;
         let before = self.container_time.replace((Instant::now(), time));
@@ -257,6 +261,7 @@ impl HostUsage {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "only a real host is measured")]
 fn ticks() -> (u64, u64) {
     let text = fs::read_to_string("/proc/stat").unwrap_or_default();
     let line = text.lines().next().unwrap_or_default();

@@ -7,6 +7,8 @@
 //!
 //! Start at `event_loop`, then `converge`, which decides.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use crate as agent;
 use orch_env::{self as env, archive, clock, net};
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //!
 //! The writer never waits for a reader: they share nothing but files. Blocks its thread.
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
 use std::fs::{self, File};

@@ -5,6 +5,8 @@
 //! server merges many sessions, and needs a line from each before it takes the next from any.
 //! Blocks its thread.
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -4,6 +4,8 @@
 //! A sandbox is filled while no task can see it, and is then mounted in a container, or becomes the
 //! working directory of a process. Start at [`Sandboxes::prepare`].
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 mod cache;
 mod download;
 
@@ -225,6 +227,7 @@ impl Sandboxes {
         Ok(files)
     }
 
+    #[expect(clippy::disallowed_types, reason = "the simulation downloads nothing")]
     async fn open_remote(
         &self,
         fetch: &Fetch,

@@ -1,5 +1,7 @@
 //! Sessions that save, restore and remove the volumes of processes.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation saves and restores no volume")]
+
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Seek as _};

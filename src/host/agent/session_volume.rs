@@ -139,6 +139,8 @@ impl AgentSession {
 }
 
 /// Receives and verifies a file. It has no name, so that a killed agent leaves nothing.
+#[expect(clippy::disallowed_methods, reason = "the simulation restores no volume")]
+#[expect(clippy::disallowed_types, reason = "the simulation restores no volume")]
 async fn receive(directory: &Path, incoming: &mut Streaming<SessionFrame>) -> io::Result<File> {
     let mut file = tokio::fs::File::from_std(tempfile::tempfile_in(directory)?);
     loop {

@@ -55,6 +55,7 @@ impl AgentStore {
     ///
     /// # Errors
     /// If another process uses it, or it can't be used.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn open(dir: &Path) -> Result<Self, AgentError> {
         let path = dir.join("allocs");
         fs::create_dir_all(&path).map_err(io_error("can't create", &path))?;
@@ -79,6 +80,7 @@ impl AgentStore {
     }
 
     /// The identity in `dir`, if there is one, without locking the directory.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn peek(dir: &Path) -> Option<AgentIdentity> {
         serde_json::from_slice(&fs::read(dir.join(IDENTITY)).ok()?).ok()
     }
@@ -92,6 +94,7 @@ impl AgentStore {
     ///
     /// # Errors
     /// If the file can't be read, decoded or written.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn identity(
         &self,
         fresh: impl FnOnce() -> u64,
@@ -125,6 +128,7 @@ impl AgentStore {
     ///
     /// # Errors
     /// If the directory can't be read.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn allocs(&self) -> Result<BTreeMap<AllocId, Alloc>, AgentError> {
         let dir = self.dir.join("allocs");
         let mut allocs = BTreeMap::new();
@@ -150,6 +154,7 @@ impl AgentStore {
     }
 
     /// The boot ID that was [recorded](Self::save_boot_id) last.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn saved_boot_id(&self) -> Option<String> {
         fs::read_to_string(self.dir.join("boot")).ok()
     }
@@ -174,6 +179,7 @@ impl AgentStore {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn quarantine(path: &Path, why: &str) {
     tracing::warn!(
         path = %path.display(),
@@ -206,6 +212,7 @@ pub(super) struct FailedWrite {
 
 /// Writes and deletes allocations; blocks its thread. Continues after errors, and returns the
 /// changes that failed.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn save_allocs(changes: Vec<AllocWrite>) -> Vec<FailedWrite> {
     let mut unsaved = Vec::new();
     for AllocWrite { id, path, bytes } in changes {

@@ -1,5 +1,7 @@
 //! What a move needs of a runtime's volumes, and how the copier runs on their directories.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
+
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};

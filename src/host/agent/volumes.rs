@@ -10,6 +10,7 @@ use std::path::{Component, Path, PathBuf};
 ///
 /// # Errors
 /// If the path does not exist or is outside the roots.
+#[expect(clippy::disallowed_methods, reason = "the simulation mounts no host path")]
 pub(super) fn checked_path(
     path: &str,
     roots: &[PathBuf],

@@ -167,6 +167,7 @@ fn check(
     Ok(())
 }
 
+#[expect(clippy::disallowed_methods, reason = "the simulation parses no settings")]
 fn read(path: &Path) -> Result<String, ConfigFileError> {
     use std::io::Read;
     let failed = |source| ConfigFileError::Read { path: path.to_owned(), source };

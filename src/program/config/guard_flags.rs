@@ -143,6 +143,7 @@ impl AuditFlags {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the simulation parses no settings")]
 pub(super) fn read<T>(
     flag: &'static str,
     path: Option<&PathBuf>,

@@ -3,6 +3,8 @@
 //! A setting has one name everywhere: `--api-addr`, `ORCH_API_ADDR`, and `api_addr` in the file's
 //! `[server]` table. Flags win over the environment, the environment over the file.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_auth as auth;
 use orch_env::{clock, net};
 use orch_model as model;

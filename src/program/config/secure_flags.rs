@@ -81,6 +81,7 @@ fn checked(config: Config) -> Result<Option<Config>, SettingsError> {
 }
 
 /// The text of a file; none if it does not exist.
+#[expect(clippy::disallowed_methods, reason = "the simulation parses no settings")]
 fn read(path: &Path) -> Result<Option<String>, SettingsError> {
     let failed = |error: std::io::Error| SettingsError::TokenFile {
         path: path.to_owned(),

@@ -226,6 +226,7 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
         && (ip == other_ip || includes(ip, other_ip) || includes(other_ip, ip))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the simulation parses no settings")]
 fn sasl_users(path: &Path) -> Result<SaslUsers, SettingsError> {
     let failed = |reason: String| SettingsError::ZkSaslUsers { path: path.to_owned(), reason };
     let mut text = String::new();

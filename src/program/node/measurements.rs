@@ -17,6 +17,7 @@ const SHARE: u64 = 10;
 const SAMPLES_PER_BATCH: usize = 5000;
 
 /// None if this server is configured to store no measurements, or can't.
+#[expect(clippy::disallowed_methods, reason = "a simulated server keeps no measurements")]
 pub(super) async fn open(data_dir: &Path, size: u64, clock: &SharedClock) -> Option<SeriesStore> {
     if size == 0 {
         return None;
@@ -86,7 +87,7 @@ impl Controller for ServerSampler {
             loop {
                 let at = next_point(&self.api.clock).await;
                 let sampler = self.clone();
-                match tokio::task::spawn_blocking(move || sampler.record(at)).await {
+                match self.api.consensus.env().offload.run(move || sampler.record(at)).await {
                     Ok(Ok(())) => context.recovered(),
                     Ok(Err(error)) => context.failed(error),
                     Err(error) => context.failed(error),

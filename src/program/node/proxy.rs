@@ -51,6 +51,7 @@ pub(super) struct RunningProxy {
 impl RunningProxy {
     /// Starts a proxy. `hosted` is its environment if there is a server in the same process, and
     /// whether that has certificates.
+    #[expect(clippy::disallowed_methods, reason = "the simulation has its own proxy")]
     pub(super) async fn start(
         part: ProxyPart,
         hosted: Option<(Env, bool)>,

@@ -18,6 +18,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The body that `write` writes. If it fails, the response is aborted instead of ending normally.
+#[expect(clippy::disallowed_methods, reason = "the simulation requests no such response")]
 pub(super) fn from_writer(
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> Body {

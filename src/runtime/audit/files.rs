@@ -1,5 +1,7 @@
 //! Names and lists the files of the log.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server has no audit log")]
+
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read as _};

@@ -5,6 +5,8 @@
 //! Start at `log` for how rows get into the files, at `chain` for their format, at `verify` for the
 //! reader that `orch audit verify` and the fuzz target share.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_env::{clock, disk, fault, observe};
 use orch_view as view;
 

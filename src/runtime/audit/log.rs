@@ -1,5 +1,7 @@
 //! The handle of the log: passes rows to the thread that writes them.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server has no audit log")]
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! Reads the rows that are not delivered to a receiver yet. The files are the queue, so that
 //! nothing is lost while the receiver or this server is down.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server has no audit log")]
+
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::ops::RangeInclusive;

@@ -1,6 +1,8 @@
 //! Verifies files without a server: for each, the time range in which it is intact, or its first
 //! fault.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server has no audit log")]
+
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,8 @@
 //! The thread that writes the files. It resumes from the contents of the disk, so that it can
 //! recover from any failure.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server has no audit log")]
+
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};

@@ -19,6 +19,7 @@ impl Signer {
     ///
     /// # Errors
     /// The operating system has no random numbers.
+    #[expect(clippy::disallowed_methods, reason = "a simulated server has no ACME client")]
     pub fn new_order_key(&self) -> Result<RawBytes, BoxError> {
         let pem = Zeroizing::new(KeyPair::generate()?.serialize_pem());
         Ok(RawBytes(self.seal(PURPOSE, pem.as_bytes())?))

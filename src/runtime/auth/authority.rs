@@ -75,6 +75,7 @@ fn serial() -> Result<SerialNumber, KeyringError> {
 
 /// A new key, on the curve P-256. A simulation gets one of Ed25519 from its seed: signatures of ECDSA
 /// are random, and so is their length.
+#[expect(clippy::disallowed_methods, reason = "the simulation takes the other branch")]
 fn new_key() -> Result<KeyPair, AuthorityError> {
     /// What PKCS #8 has before such a key (RFC 8410).
     const HEAD: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";

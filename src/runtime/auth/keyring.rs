@@ -65,6 +65,7 @@ pub fn key_name(id: &KeyId) -> String {
 }
 
 /// Random bytes of the operating system; in a simulation, those of its seed.
+#[expect(clippy::disallowed_methods, reason = "the simulation takes the other branch")]
 pub(super) fn random<const N: usize>() -> Result<[u8; N], KeyringError> {
     if crate::clock::is_seeded() {
         return Ok(std::array::from_fn(|_| crate::clock::random() as u8));

@@ -54,6 +54,7 @@ impl KeyStore {
     ///
     /// # Errors
     /// A file can't be used.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub fn open(files: &KeyFiles, data_dir: &Path) -> Result<Self, JoinError> {
         let path = files.keyring.clone().unwrap_or_else(|| data_dir.join(KEYRING));
         let wrong = |error| JoinError::Keyring { path: path.display().to_string(), error };

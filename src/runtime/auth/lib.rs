@@ -4,6 +4,8 @@
 //! Start at `authority` for signing, at `credentials` for the certificates of a running process.
 //! Knows nothing of the replicated state.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_env::{clock, disk, fault, net};
 use orch_model as model;
 use orch_rpc as rpc;

@@ -47,6 +47,7 @@ impl SessionCredentials<'_> {
 ///
 /// # Errors
 /// The operating system has no random numbers.
+#[expect(clippy::disallowed_methods, reason = "the simulation never logs in to the console")]
 pub fn split_secret(secret: &[u8]) -> Result<[String; 2], KeyringError> {
     let mut pad = vec![0; secret.len()];
     SystemRandom::new().fill(&mut pad).map_err(|_| KeyringError::Random)?;

@@ -31,6 +31,7 @@ impl SecretFile {
     ///
     /// # Errors
     /// The file can't be read, or has no valid secret.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub fn read(&self) -> Result<SharedSecret, JoinError> {
         let mut text = Zeroizing::new(String::new());
         let limit = SHARED_SECRET_FILE_BYTES_MAX as u64 + 1;

@@ -30,6 +30,7 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> JoinError {
     move |error| JoinError::File { path, error }
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, JoinError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -38,6 +39,7 @@ pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, JoinError> {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), JoinError> {
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(file_error(dir))?;
@@ -50,6 +52,7 @@ pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), JoinError> {
 const JOINED_WITH: &str = "joined with ";
 
 /// The digest of the join token with which the agent of a data directory was admitted.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn joined_with(dir: &Path) -> Option<Digest> {
     let text = fs::read_to_string(dir.join(MEMBER)).ok()?;
     text.lines().next()?.strip_prefix(JOINED_WITH)?.parse().ok()
@@ -132,6 +135,7 @@ impl ServerFiles {
     }
 
     /// Removes a newly created authority that the cluster does not use.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn remove_signer_state(&self) -> Result<(), JoinError> {
         let path = self.dir.join(SIGNER);
         fs::remove_file(&path).map_err(file_error(&path))
@@ -164,6 +168,7 @@ pub struct LocalAccess {
 }
 
 /// Reads it from a server's data directory; none if that is not readable for this user.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub fn local(dir: &Path) -> Option<LocalAccess> {
     let text = |name| fs::read_to_string(dir.join(name)).ok().map(|text| text.trim().to_owned());
     Some(LocalAccess {

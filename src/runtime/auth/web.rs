@@ -178,6 +178,7 @@ impl WebCertificate {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the simulation has no such certificate")]
 fn modified_times(files: &WebFiles) -> [Option<SystemTime>; 2] {
     [&files.cert, &files.key].map(|path| std::fs::metadata(path).and_then(|of| of.modified()).ok())
 }

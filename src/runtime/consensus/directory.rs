@@ -1,6 +1,8 @@
 //! A directory of files that are written once and then renamed into place: the file system in
 //! production, a simulated one in simulation.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own `Storage`")]
+
 use std::fmt::Debug;
 use std::fs::{File, Permissions};
 use std::io::{self, BufReader, BufWriter, Read, Write};

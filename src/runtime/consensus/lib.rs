@@ -3,6 +3,8 @@
 //! Never imports the planner. Start at `handle` for what other modules call, at `start` for how a
 //! server is opened, at `log_disk` for what replaces disk and network in simulation.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use crate as consensus;
 use orch_env::{self as env, clock, fault, net, observe};
 use orch_model as model;

@@ -5,6 +5,8 @@
 //! file of the journal is overwritten, sled is flushed *and* a second descriptor of its file is
 //! synced: sled's own flush does not survive a power failure. Start at [`LogStore::open`].
 
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own `Storage`")]
+
 mod blocks;
 mod changes;
 mod checkpointer;

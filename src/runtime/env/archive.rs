@@ -105,6 +105,7 @@ impl<W: Write> Write for AbortableWriter<W> {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn append_all(
     builder: &mut Builder<impl Write>,
     path: &Path,
@@ -170,6 +171,7 @@ impl SourceEntry {
 }
 
 /// Writes one entry. Returns whether it is a directory.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn append(
     builder: &mut Builder<impl Write>,
     found: &SourceEntry,
@@ -211,6 +213,7 @@ fn append(
 ///
 /// # Errors
 /// It is no longer a regular file, or can't be read.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub fn open_file(path: &Path) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = File::options().read(true).custom_flags(flags.bits().cast_signed()).open(path)?;
@@ -292,6 +295,7 @@ pub fn unpack(from: impl Read, into: &Path, top: &TopLevel) -> Result<(), Archiv
     Ok(())
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn unpack_entry(
     entry: &mut Entry<'_, impl Read>,
     into: &Path,
@@ -331,6 +335,7 @@ fn unpack_entry(
 
 /// The full path of an entry. Creates missing parent directories, and fails if one is a symbolic
 /// link.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn prepare(into: &Path, place: &Path, name: &Path) -> Result<PathBuf, ArchiveError> {
     let mut path = into.to_owned();
     for part in place.parent().into_iter().flat_map(Path::components) {
@@ -356,6 +361,7 @@ fn prepare(into: &Path, place: &Path, name: &Path) -> Result<PathBuf, ArchiveErr
 }
 
 /// Removes an existing file at this path; fails for a directory.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn remove_existing(target: &Path) -> Result<(), ArchiveError> {
     match fs::symlink_metadata(target) {
         Ok(data) if data.is_dir() => Err(refused(target, "a directory with that name exists")),
@@ -370,6 +376,7 @@ fn permissions(entry: &Entry<'_, impl Read>) -> Permissions {
     Permissions::from_mode(entry.header().mode().unwrap_or(0o644) & 0o777)
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn directory(target: &Path, permissions: Permissions) -> Result<(), ArchiveError> {
     match fs::symlink_metadata(target) {
         Ok(data) if data.is_dir() => return Ok(()),
@@ -384,6 +391,7 @@ fn directory(target: &Path, permissions: Permissions) -> Result<(), ArchiveError
 }
 
 /// Writes a file with its permissions, and its time in seconds since 1970.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn file(
     target: &Path,
     (permissions, modified): (Permissions, Option<u64>),

@@ -45,6 +45,7 @@ impl FileSystems for OsFileSystems {
 ///
 /// # Errors
 /// The file system reported an error.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     match File::open(path).and_then(|directory| directory.sync_all()) {
         Err(error)
@@ -64,6 +65,7 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// If it can't be written.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file =

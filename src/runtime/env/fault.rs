@@ -297,6 +297,7 @@ mod armed {
             }
         }
 
+        #[expect(clippy::disallowed_methods, reason = "the simulation sets no fault point")]
         fn die(&self, point: Point) -> ! {
             tracing::error!("ending at the fault point {}", point.name());
             match self.set("POWER") {

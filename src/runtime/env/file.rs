@@ -22,6 +22,7 @@ impl ChunkedFile {
     ///
     /// # Errors
     /// It can't be opened.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub async fn open(offload: Offload, path: &Path) -> io::Result<Self> {
         let path = path.to_owned();
         Ok(Self { file: Arc::new(offload.run(move || File::open(path)).await??), offload })
@@ -31,6 +32,7 @@ impl ChunkedFile {
     ///
     /// # Errors
     /// It can't be created.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub async fn create(offload: Offload, path: &Path) -> io::Result<Self> {
         let path = path.to_owned();
         Ok(Self { file: Arc::new(offload.run(move || File::create(path)).await??), offload })

@@ -1,6 +1,8 @@
 //! The environment of a process: the machine's clock, network and threads in production, simulated
 //! ones in simulation.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 pub mod limits;
 pub mod archive;
 pub mod suspend;

@@ -8,6 +8,7 @@ pub fn limit() -> Option<u64> {
     limit_below(Path::new("/"))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the simulation has its own `Tuning`")]
 fn limit_below(root: &Path) -> Option<u64> {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
     let groups = read("proc/self/cgroup");

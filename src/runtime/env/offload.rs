@@ -64,6 +64,7 @@ impl Offload {
         self.spawn_boxed(Box::pin(work))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the simulation uses `Inline`")]
     fn spawn_boxed<T: Send + 'static>(self, work: BoxFuture<'static, T>) -> JoinHandle<T> {
         match self {
             Self::Threads => {
@@ -77,6 +78,7 @@ impl Offload {
 
 type AnyResult = Box<dyn Any + Send>;
 
+#[expect(clippy::disallowed_methods, reason = "the simulation uses `Inline`")]
 fn spawn_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     tokio::task::spawn_blocking(work)
 }

@@ -3,6 +3,8 @@
 //! Each chunk has its series' labels and their columns, compressed separately, so that only the
 //! columns of selected series are decompressed. The index is at the end.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server keeps no measurements")]
+
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::ops::Range;

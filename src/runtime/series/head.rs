@@ -1,6 +1,8 @@
 //! The head block: the current hour in memory, with a write-ahead log that is replayed after a
 //! crash.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server keeps no measurements")]
+
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

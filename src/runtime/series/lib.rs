@@ -7,6 +7,8 @@
 //! All agents measure at the same moments. So a series stores only values, no timestamps, and the
 //! values of many hosts can be added without interpolation.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_env::{disk, work};
 
 pub mod limits;

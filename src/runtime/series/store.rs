@@ -1,5 +1,7 @@
 //! A server's sample storage: ingestion, retention and selection.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated server keeps no measurements")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;

@@ -4,6 +4,8 @@
 //! Never decides anything itself (the planners do) and never changes the state except by proposing
 //! commands. Start at `handle` for the interface of this module.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use orch_auth as auth;
 use orch_consensus as consensus;
 use orch_env::{self as env, clock, net, observe};

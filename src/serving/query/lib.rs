@@ -1,6 +1,8 @@
 //! Answers for every protocol: the state as the API's JSON types, by pure functions; `logs`,
 //! `measurements`, and the `advice` from those.
 
+#![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
+
 use crate as query;
 use orch_control as control;
 use orch_env as env;

@@ -18,6 +18,7 @@ use orch_marathon::definitions;
 ///
 /// # Errors
 /// The file is unreadable or has another format.
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 pub async fn from_file(path: &Path) -> Result<MarathonState, SourceError> {
     let place = path.display().to_string();
     let mut bytes = Vec::new();

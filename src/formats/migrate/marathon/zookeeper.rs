@@ -104,6 +104,7 @@ impl NodeSource for Client {
 ///
 /// # Errors
 /// The directory has no such data, is unreadable or incomplete, or has no Marathon state.
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 pub async fn from_directory(
     directory: &Path,
     logs: Option<&Path>,

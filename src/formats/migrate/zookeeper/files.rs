@@ -118,6 +118,7 @@ impl DataDirSource {
     ///
     /// # Errors
     /// There is nothing to copy.
+    #[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
     pub fn open_resuming(
         path: &Path,
         logs: Option<&Path>,
@@ -429,6 +430,7 @@ fn fingerprint(path: &Path) -> Result<String, FilesError> {
     Ok(format!("{length} bytes, {}", hex::encode(last)))
 }
 
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 fn open(path: &Path) -> Result<File, FilesError> {
     File::open(path).map_err(|error| FilesError::Open { path: path.to_owned(), error })
 }

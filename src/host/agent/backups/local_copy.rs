@@ -19,6 +19,7 @@ const DIRECTORY: &str = "backups";
 const PREFIX: &str = "local-copy-";
 
 /// Removes those of an agent that was killed.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(crate) fn remove_leftovers(data_dir: &Path) {
     let entries = fs::read_dir(data_dir.join(DIRECTORY)).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
@@ -51,6 +52,7 @@ fn explained(top: &Path, error: io::Error) -> io::Error {
 }
 
 /// Creates an empty directory for each source, if they all fit. Blocks.
+#[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
 pub(super) fn prepare(top: &Path, sources: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     let create = || {
         top.parent().into_iter().chain([top]).try_for_each(|path| create_dir(path, 0o700))?;

@@ -63,6 +63,7 @@ pub(super) async fn working_dir(engine: &Engine, handle: &str) -> Result<String,
 }
 
 /// Unpacks a tar file into the working directory of a container that has not started yet.
+#[expect(clippy::disallowed_types, reason = "the simulation has its own runtimes")]
 pub(super) async fn add(
     engine: &Engine,
     handle: &str,
@@ -132,6 +133,7 @@ async fn read_text(engine: &Engine, handle: &str, path: &str) -> Option<String> 
 }
 
 /// Unpacks a tar file, which may be compressed, into a directory of a container.
+#[expect(clippy::disallowed_types, reason = "the simulation has its own runtimes")]
 pub(super) async fn unpack(
     engine: &Engine,
     handle: &str,

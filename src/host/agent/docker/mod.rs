@@ -4,6 +4,8 @@
 //!
 //! Start at `engine::Docker`.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
+
 mod adopt;
 mod anonymous;
 mod image_store;

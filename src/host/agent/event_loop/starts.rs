@@ -235,6 +235,7 @@ impl EventLoop {
     }
 
     /// Removes the directories of allocations that are gone, in the background.
+    #[expect(clippy::disallowed_methods, reason = "only a real host has sandboxes")]
     pub(super) fn remove_sandboxes(&self) -> Option<JoinHandle<()>> {
         let sandboxes = self.sandboxes.clone()?;
         let mut gone = sandboxes.allocs();

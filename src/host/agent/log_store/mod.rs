@@ -4,6 +4,8 @@
 //! block on it. Start at `handle`. `collect` has the thread, `block` the file format, `reader`
 //! reads the files, `retention` removes the oldest.
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 mod meta;
 mod block;
 mod collect;

@@ -6,6 +6,8 @@
 //! `connections` find the connections between services; `scrape` reads the metrics of tasks; `send`
 //! buffers the results until a server accepts them.
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 use orch_series as series;
 
 mod exposition;

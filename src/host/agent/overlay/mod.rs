@@ -3,6 +3,8 @@
 //!
 //! Start at `node`, which applies what `follow` receives. Runtimes use `handle`.
 
+#![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
+
 mod check;
 mod follow;
 mod handle;

@@ -7,6 +7,8 @@
 //!
 //! Start at `runtime::ProcessRuntime` for the agent's side, at `shim` for the other.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
+
 mod bounds;
 mod cgroup;
 mod copy;

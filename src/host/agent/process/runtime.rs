@@ -246,6 +246,7 @@ impl ProcessRuntime {
     }
 
     /// Gives a step its shared directory, and the artifacts of earlier steps.
+    #[expect(clippy::disallowed_types, reason = "the simulation has its own runtimes")]
     async fn add_files(
         &self,
         step: &StepInputs,

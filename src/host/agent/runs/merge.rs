@@ -28,6 +28,7 @@ pub(super) fn origin(files: &StepArtifacts) -> String {
 }
 
 impl MergeInput {
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     fn open(&self) -> Result<File, String> {
         File::open(&self.archive).map_err(|error| self.invalid(&error))
     }
@@ -43,6 +44,7 @@ impl MergeInput {
 }
 
 /// Writes the archives to `to`, in the order of `inputs`, and removes them.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn merge(inputs: Vec<MergeInput>, to: &Path) -> Result<(), String> {
     let displaced = check_conflicts(&inputs)?;
     let unwritable = |error: &dyn std::fmt::Display| format!("{}: {error}", to.display());

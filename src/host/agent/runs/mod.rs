@@ -50,6 +50,7 @@ impl StepManager {
     }
 
     /// Removes the remaining files of a step.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) async fn remove(&self, key: &TaskKey) {
         let dir = self.dir.join(key.to_string());
         // Most tasks have none.

@@ -64,6 +64,7 @@ impl Step {
     }
 
     /// Moves a complete file into the shared directory, which follows no link of the task's.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     async fn publish(&self, name: &str, text: String, mode: u32) -> Result<(), String> {
         let (from, to) = (self.dir.join(name), self.shared().0.join(name));
         let write = move || -> io::Result<()> {

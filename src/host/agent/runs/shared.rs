@@ -25,6 +25,7 @@ impl SharedDir {
     ];
 
     /// Creates it empty. Any user of the task can write to it; users of the host can't reach it.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn create(&self, outer: &Path) -> Result<(), String> {
         let make = || {
             match fs::remove_dir_all(outer) {
@@ -42,6 +43,7 @@ impl SharedDir {
     }
 
     /// Unpacks the checkpoint of an earlier attempt.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn restore(&self, from: &Path) -> Result<(), String> {
         let file = File::open(from).map_err(|error| format!("{}: {error}", from.display()))?;
         let into = self.0.join("checkpoint");
@@ -51,6 +53,7 @@ impl SharedDir {
     }
 
     /// When a file below a directory was last changed; none if it has none.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn last_modified(&self, name: &str) -> Option<SystemTime> {
         let mut newest = None;
         let mut pending = vec![self.0.join(name)];
@@ -95,6 +98,7 @@ impl SharedDir {
 }
 
 /// Lets every user read and change a directory with all that it has.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn open_to_all(path: &Path) -> io::Result<()> {
     let mut pending = vec![path.to_owned()];
     while let Some(path) = pending.pop() {

@@ -50,6 +50,7 @@ impl Step {
     }
 
     /// Reports the totals whenever the file has grown; never returns.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) async fn report_usage(&self, events: &mpsc::Sender<Event>) {
         let mut known = 0;
         loop {

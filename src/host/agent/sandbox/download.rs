@@ -28,6 +28,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The reason, without the URL.
+#[expect(clippy::disallowed_types, reason = "the simulation downloads nothing")]
 pub(super) async fn download(
     egress: &SharedEgress,
     fetch: &Fetch,

@@ -71,6 +71,7 @@ fn text(values: &SecretValues, name: &SecretName) -> io::Result<String> {
 }
 
 /// The cached response of an earlier request.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn read_cached<T: Message + Default>(path: &Path) -> Option<T> {
     T::decode(fs::read(path).ok()?.as_slice()).ok()
 }
@@ -162,6 +163,7 @@ impl SecretManager {
         Ok(order)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn apply(
         &self,
         order: &mut LaunchSpec,

@@ -48,6 +48,7 @@ impl SecretsDir {
     }
 
     /// Makes a directory below it, which others can enter if `open`, and never list.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn create(&self, dir: &Path, open: bool) -> io::Result<()> {
         let place = self.root.parent().unwrap_or(&self.root);
         if !self.file_systems.is_in_memory(place) {
@@ -73,6 +74,7 @@ impl SecretsDir {
         Ok(())
     }
 
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn keep_only(&self, tasks: &[TaskKey]) {
         if !self.used.load(Ordering::Relaxed) {
             return;
@@ -96,6 +98,7 @@ impl SecretsDir {
 
 /// Writes a file in place, since a container has this very file mounted. It is never empty in
 /// between; a new one is its owner's alone.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let before = fs::metadata(path).ok().map(|found| found.permissions());
     if let Some(before) = &before {

@@ -75,6 +75,7 @@ impl SecretManager {
 
     /// Records the new values only after the signals, so that the next agent repeats an incomplete
     /// refresh.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     async fn refresh(
         &self,
         key: &TaskKey,

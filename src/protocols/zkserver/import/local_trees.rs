@@ -50,6 +50,7 @@ impl ReferenceTree for ReferenceCopy {
         ReferenceCopy::follow_to(self, zxid).map_err(|error| error.to_string()).boxed()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
     fn difference(
         self: Box<Self>,
         mut snapshot: File,

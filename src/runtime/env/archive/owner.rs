@@ -17,6 +17,7 @@ fn set_ids(header: &mut Header, (uid, gid): (u32, u32)) {
 ///
 /// # Errors
 /// The file is malformed, or can't be written.
+#[expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
 pub fn set_owner(path: &Path, ids: (u32, u32)) -> io::Result<()> {
     let file = File::options().read(true).write(true).open(path)?;
     let mut archive = Archive::new(&file);

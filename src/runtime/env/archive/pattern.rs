@@ -113,6 +113,7 @@ impl PathPattern {
     ///
     /// # Errors
     /// A directory that may have a match can't be read.
+    #[expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
     pub fn find(&self, base: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
         let mut found = Vec::new();
         let mut directories = vec![(base.to_owned(), self.base())];

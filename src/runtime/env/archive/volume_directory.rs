@@ -2,6 +2,8 @@
 //!
 //! The directory belongs to a task, and the agent may be root: no link in it is ever followed.
 
+#![expect(clippy::disallowed_methods, reason = "the simulation saves and restores no volume")]
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ffi::OsStr;

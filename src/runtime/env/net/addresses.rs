@@ -8,6 +8,7 @@ pub fn host_name() -> String {
 }
 
 /// All addresses of this host's interfaces, with loopback; empty where `/proc` is missing.
+#[expect(clippy::disallowed_methods, reason = "only settings and real hosts use this")]
 pub fn own_addresses() -> Vec<IpAddr> {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let mut all = v4(&read("/proc/net/fib_trie"));

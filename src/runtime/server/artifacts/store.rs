@@ -141,6 +141,7 @@ impl LocalFileStore {
         self.open_locked(id)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     fn open_locked(&self, id: &FileId) -> Result<OpenFile, Status> {
         let recorded = existing(fs::read(self.path(id, CHECKSUM_SUFFIX)))?;
         let Some(file) = existing(File::open(self.path(id, "")))? else {
@@ -167,6 +168,7 @@ impl LocalFileStore {
 
     /// Stops serving a corrupt copy, unless it was replaced meanwhile. Returns the error for its
     /// reader.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn mark_corrupt(&self, id: &FileId, copy: &OpenFile) -> Status {
         let _names = self.lock();
         let current = fs::metadata(self.path(id, "")).ok().zip(copy.file.metadata().ok());
@@ -180,6 +182,7 @@ impl LocalFileStore {
     }
 
     /// Renames a corrupt copy: it may be all that is left of the file.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     fn quarantine(&self, id: &FileId) -> Status {
         let path = self.path(id, "");
         tracing::warn!(path = %path.display(), "checksum mismatch in the file of a step");
@@ -190,6 +193,7 @@ impl LocalFileStore {
     }
 
     /// Starts to receive a file.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn create(&self, id: &FileId) -> Result<PartialFile, Status> {
         let dir = self.dir.join(dir_of(&id.run));
         fs::create_dir_all(&dir).map_err(disk_error)?;
@@ -207,6 +211,7 @@ impl LocalFileStore {
     }
 
     /// Verifies a received file and makes it durable under its name, unless a newer version is there.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn commit(
         &self,
         id: &FileId,
@@ -240,11 +245,13 @@ impl LocalFileStore {
     }
 
     /// Whether it has no files at all.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn is_empty(&self) -> bool {
         fs::read_dir(&self.dir).into_iter().flatten().next().is_none()
     }
 
     /// Removes stale partial files and the files of unknown runs, and lists those of known runs.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn sweep(
         &self,
         is_known: impl Fn(&RunId) -> bool,
@@ -272,6 +279,7 @@ impl LocalFileStore {
         copies
     }
 
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     fn sweep_run(&self, run: &RunId, dir: &Path) -> BTreeSet<FileId> {
         let mut ids = BTreeSet::new();
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -316,6 +324,7 @@ fn parse_header(text: &[u8]) -> Option<v1::FileHeader> {
 }
 
 /// The time since a file was changed; zero if unknown.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn age(path: &Path, now: Timestamp) -> Duration {
     let changed = fs::metadata(path).and_then(|data| data.modified()).ok();
     let changed = changed.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());

@@ -58,6 +58,7 @@ impl ProcessCollector {
         ]
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the simulation reads no process metrics")]
     fn refresh(&self) {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let cpu = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
@@ -78,6 +79,7 @@ impl ProcessCollector {
 }
 
 /// The number of open file descriptors, and its maximum.
+#[expect(clippy::disallowed_methods, reason = "the simulation reads no process metrics")]
 pub fn open_files() -> Option<(i64, i64)> {
     let open = fs::read_dir("/proc/self/fd").ok()?.count();
     let max = getrlimit(Resource::Nofile).current.unwrap_or(i64::MAX as u64);

@@ -45,6 +45,7 @@ pub(super) struct AcmeTransport {
 
 impl AcmeTransport {
     /// Trusts the certificates in the file `root`, or else the authorities of the host.
+    #[expect(clippy::disallowed_methods, reason = "a simulated server has no ACME client")]
     pub(super) fn new(env: &Env, root: Option<&Path>) -> Result<Self, BoxError> {
         let mut rules = EgressRules::new(EgressRoute::Direct);
         rules.sends_user_agent = true;
