@@ -339,6 +339,7 @@ use_test_build() {
 }
 
 need_nextest() {
+  need python3 python3
   cargo nextest --version >/dev/null 2>&1 && return 0
   note 'installing cargo-nextest (from crates.io)'
   env -u RUSTFLAGS -u RUSTC_WRAPPER -u RUSTC_WORKSPACE_WRAPPER \
@@ -346,8 +347,8 @@ need_nextest() {
     fail 'cargo-nextest is missing' 'Install it from https://nexte.st and run this again.'
 }
 
-# run_tests [OPTION…] [NAME…] : by cargo-nextest, with its options.
-run_tests() { cargo nextest run --cargo-profile ci "${TEST_BUILD[@]}" "$@"; }
+# run_tests [OPTION…] [NAME…] : by cargo-nextest, with its options for building and selecting tests.
+run_tests() { python3 tests/runner/run.py --cargo-profile ci "${TEST_BUILD[@]}" "$@"; }
 
 # run_named_tests NAME… : the black-box tests whose names contain one of these, also ignored ones.
 run_named_tests() { run_tests --test it --run-ignored all "$@"; }

@@ -63,7 +63,6 @@ mod registries;
 mod release;
 mod renamed;
 mod rest;
-mod retry;
 mod rollouts;
 mod room;
 mod scheduling;
