@@ -14,13 +14,13 @@ use futures::StreamExt as _;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::system::READY_TIMEOUT;
 use super::view::server::{ProgramReceived, ProgramReply, StartProgram};
 use crate::control::{Caller, Context, Problem, blocking};
-use crate::env::staged_binaries::{self, StagedBinaries};
+use crate::env::staged_binaries::{self, CachedSha256, StagedBinaries};
 use crate::http::extract::{
     JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported_media_type,
 };
@@ -46,9 +46,10 @@ pub struct Upgrades {
     programs: StagedBinaries,
     instance: u64,
     restart: Box<dyn Fn() + Send + Sync>,
-    running: OnceCell<String>,
-    /// Held while the files change.
-    busy: Mutex<()>,
+    running: CachedSha256,
+    /// The SHA-256 of the next program, if this process has received it. Locked while the files
+    /// change.
+    next: Mutex<Option<String>>,
 }
 
 impl std::fmt::Debug for Upgrades {
@@ -65,7 +66,8 @@ impl Upgrades {
         restart: impl Fn() + Send + Sync + 'static,
     ) -> Self {
         let restart = Box::new(restart);
-        Self { programs, instance, restart, running: OnceCell::new(), busy: Mutex::default() }
+        let running = CachedSha256::new(staged_binaries::RUNNING.into());
+        Self { programs, instance, restart, running, next: Mutex::default() }
     }
 }
 
@@ -116,14 +118,11 @@ pub(super) async fn read_program(
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Json<ProgramReply>, ProblemResponse> {
     let upgrades = upgrades(&context, &rest)?;
-    let running = upgrades.running.get_or_try_init(|| async {
-        let path = Path::new(staged_binaries::RUNNING);
-        sha256(&context, path.into()).await?.map_err(|error| io_problem(path, &error))
-    });
+    let sha256 = upgrades.running.get(context.consensus.env().offload).await;
     Ok(Json(ProgramReply {
         server: context.consensus.me().name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        sha256: running.await?.clone(),
+        sha256: sha256.map_err(|error| io_problem(Path::new(staged_binaries::RUNNING), &error))?,
         instance: format!("{:016x}", upgrades.instance),
         ready: timeout(READY_TIMEOUT, context.newest()).await.is_ok_and(|read| read.is_ok()),
     }))
@@ -136,6 +135,7 @@ pub(super) async fn read_program(
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses((status = 200, body = ProgramReceived)),
 )]
+#[expect(clippy::disallowed_methods, reason = "the simulation uploads no program")]
 pub(super) async fn receive_program(
     State(context): State<Context>,
     Extension(rest): Extension<Arc<RestParts>>,
@@ -150,7 +150,10 @@ pub(super) async fn receive_program(
     if media_type.as_deref() != Some(BYTES) {
         return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
     }
-    let _busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
+    let mut next =
+        upgrades.next.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
+    // If this request is dropped, the file may have been replaced or not.
+    *next = None;
     let (programs, part) = (upgrades.programs.clone(), upgrades.programs.part());
     let received = async {
         write(&programs, body).await?;
@@ -171,10 +174,12 @@ pub(super) async fn receive_program(
         let _ = tokio::fs::remove_file(&part).await;
     }
     let received = received?;
+    *next = Some(received.sha256.clone());
     caller.audit.describe(json!({ "version": received.version, "sha256": received.sha256 }));
     Ok(Json(received))
 }
 
+#[expect(clippy::disallowed_types, reason = "the simulation uploads no program")]
 async fn write(programs: &StagedBinaries, body: Body) -> Result<(), Problem> {
     let failed = |error: io::Error| io_problem(&programs.part(), &error);
     let mut file = tokio::fs::File::from_std(programs.receive().map_err(failed)?);
@@ -234,14 +239,19 @@ pub(super) async fn start_program(
 ) -> Result<StatusCode, ProblemResponse> {
     let upgrades = authorize_upgrade(&context, &rest, &caller)?;
     caller.audit.describe(json!({ "sha256": ask.sha256 }));
-    let busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
-    if sha256(&context, upgrades.programs.next()).await?.ok() != Some(ask.sha256) {
+    let next = upgrades.next.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
+    let path = upgrades.programs.next();
+    let received = match next.as_ref() {
+        Some(sum) if path.exists() => Some(sum.clone()),
+        _ => sha256(&context, path).await?.ok(),
+    };
+    if received != Some(ask.sha256) {
         return Err(
             conflict("sha256: this server has not received that program; send it first").into()
         );
     }
     // No other program may take its place until the process ends.
-    std::mem::forget(busy);
+    std::mem::forget(next);
     tracing::info!("restarting with the program of orch server upgrade");
     (upgrades.restart)();
     Ok(StatusCode::ACCEPTED)

@@ -7,15 +7,19 @@
 //! | `orch` | has caught up with a leader once, and is preferred to the installed program |
 //! | `installed` | path, size and time of the installed program: when they change, that one wins |
 
+#![expect(clippy::disallowed_methods, reason = "the simulation uploads no program")]
+
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ring::digest::{Context, SHA256};
+use tokio::sync::Mutex;
 
-use crate::disk;
 use crate::model::access::Digest;
+use crate::{Offload, disk};
 
 /// The file of the running program, even after it was replaced.
 pub const RUNNING: &str = "/proc/self/exe";
@@ -161,8 +165,38 @@ pub fn sha256(path: &Path) -> io::Result<String> {
     Ok(digest.to_string())
 }
 
+/// The SHA-256 of a file that does not change, computed once, when it is first needed.
+#[derive(Debug)]
+pub struct CachedSha256 {
+    path: PathBuf,
+    sum: Arc<Mutex<Option<String>>>,
+}
+
+impl CachedSha256 {
+    /// Does not read the file yet.
+    pub fn new(path: PathBuf) -> Self {
+        Self { path, sum: Arc::default() }
+    }
+
+    /// The sum. If the caller times out, the hashing continues and the next caller gets its result.
+    ///
+    /// # Errors
+    /// The file can't be read.
+    pub async fn get(&self, offload: Offload) -> io::Result<String> {
+        let mut cached = self.sum.clone().lock_owned().await;
+        if let Some(sum) = cached.as_ref() {
+            return Ok(sum.clone());
+        }
+        let path = self.path.clone();
+        offload.run(move || sha256(&path).map(|sum| cached.insert(sum).clone())).await?
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+    use rustix::fs::{CWD, FileType, Mode, mknodat};
+
     use super::*;
 
     #[test]
@@ -191,5 +225,18 @@ mod tests {
         fs::write(&file, "abc").unwrap();
         let sum = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(sha256(file.path()).unwrap(), sum);
+    }
+
+    #[tokio::test]
+    async fn a_file_is_hashed_once_even_if_its_first_caller_times_out() {
+        let dir = tempfile::tempdir().unwrap();
+        // Reading a pipe lasts until it is written.
+        let pipe = dir.path().join("pipe");
+        mknodat(CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).unwrap();
+        let cache = CachedSha256::new(pipe.clone());
+        assert!(cache.get(Offload::Threads).now_or_never().is_none());
+        fs::write(&pipe, "abc").unwrap();
+        fs::remove_file(&pipe).unwrap();
+        assert!(cache.get(Offload::Threads).await.unwrap().starts_with("ba7816bf"));
     }
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, LoopbackAddress, Output, SHORT, program, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, Output, SHORT, program, wait_until};
 
 const PROGRAM: &str = "/v1/servers/self/program";
 
@@ -19,8 +19,25 @@ fn upgrade(cluster: &Cluster, from: &Path, more: &[&str]) -> Output {
 
 /// A field of what each server says of its program.
 fn of_all(cluster: &Cluster, field: &str) -> Vec<Value> {
-    let said = |server: &String| cluster.http(server).get(PROGRAM).ok().value()[field].take();
-    cluster.servers().iter().map(said).collect()
+    // For the first request, a server hashes its program.
+    let get = |server: &String| cluster.http(server).timeout(LONG).get(PROGRAM);
+    cluster.servers().iter().map(|server| get(server).ok().value()[field].take()).collect()
+}
+
+/// Starts three secure servers from a copy of the program without symbols, which is much less to
+/// hash, send and write. Returns that copy.
+fn start_stripped(cluster: &mut Cluster) -> PathBuf {
+    let stripped = cluster.path().join("stripped");
+    let status = Command::new("strip").arg(program()).arg("-o").arg(&stripped).status().unwrap();
+    assert!(status.success());
+    cluster.set_secure(true);
+    for server in ["s1", "s2", "s3"] {
+        cluster.add_server(server, &[]);
+        cluster.set_binary(server, Some(stripped.clone()));
+        cluster.start_member(server);
+    }
+    cluster.wait_for_voters(3);
+    stripped
 }
 
 /// A program that prints `version` for `orch version`, and fails as a server.
@@ -55,7 +72,8 @@ fn published(program: &Path) -> PathBuf {
 
 #[test]
 fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
-    let mut cluster = Cluster::secure(3);
+    let mut cluster = Cluster::empty();
+    let stripped = start_stripped(&mut cluster);
     cluster.agent("n1", &["--runtime", "process"]);
     cluster.run("job: web\nreplicas: 1\ncommand: [sleep, '1000']\n");
     let replica = |cluster: &Cluster| {
@@ -77,7 +95,8 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
         "to go back:",
     ]);
     let newer = cluster.path().join("newer");
-    fs::write(&newer, [fs::read(program()).unwrap(), vec![0]].concat()).unwrap();
+    fs::copy(&stripped, &newer).unwrap();
+    fs::File::options().append(true).open(&newer).unwrap().write_all(&[0]).unwrap();
     upgrade(&cluster, &newer, &[])
         .code(4)
         .says(&["s2 is not reachable", "no server was restarted"]);
@@ -103,7 +122,7 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
 
     // Another installed program takes precedence.
     cluster.set_binary("s3", Some(cluster.path().join("installed")));
-    fs::copy(program(), cluster.path().join("installed")).unwrap();
+    fs::hard_link(&stripped, cluster.path().join("installed")).unwrap();
     cluster.restart("s3");
     assert_eq!(of_all(&cluster, "sha256")[2], old[2]);
 }
@@ -128,6 +147,15 @@ fn what_is_no_program_or_not_allowed_changes_nothing() {
     let half = http.with_token(token["secret"].as_str());
     let refused = half.json("POST", &format!("{PROGRAM}/start"), &start);
     assert!(refused.status == 403 && refused.text().contains("all permissions"), "{refused:?}");
+    // Only the program that was received last can be started.
+    let send = |version: &str| {
+        let script = format!("#!/bin/sh\necho orch {version}\n").into_bytes();
+        let kind = [("content-type", "application/octet-stream")];
+        http.send("PUT", PROGRAM, &kind, script).unwrap().ok().value()["sha256"].take()
+    };
+    let replaced = json!({ "sha256": send("9.0.0") });
+    send("9.0.1");
+    assert_eq!(http.json("POST", &format!("{PROGRAM}/start"), &replaced).status, 409);
     assert_eq!(of_all(&cluster, "instance"), instance);
 
     cluster.set_environment("s1", "ORCH_ALLOW_UPGRADE", Some("false"));

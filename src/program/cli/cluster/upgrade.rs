@@ -27,11 +27,13 @@ mod source;
 
 const PROGRAM: [&str; 3] = ["servers", "self", "program"];
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Timeout of a request for which a server may have to read and hash a whole program.
+const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Flags of `orch server upgrade`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch server upgrade --from orch-0.4.0-linux-x86_64.tar.gz
+  orch server upgrade --from orch-0.5.0-linux-x86_64.tar.gz
   orch server upgrade --from https://files.example/orch.tar.gz --timeout 5m
 
 Save a snapshot first: see orch help upgrade.")]
@@ -135,7 +137,8 @@ async fn members(client: &ApiClient) -> Result<Vec<UpgradeTarget>, Failure> {
             return Err(unfit("is not reachable"));
         }
         let client = client.for_server(&row.api_addr)?;
-        let runs = client.json::<ProgramReply>(ApiCall::get(PROGRAM)).await;
+        let call = ApiCall::get(PROGRAM).with_timeout(HASH_TIMEOUT);
+        let runs = client.json::<ProgramReply>(call).await;
         let runs = runs.map_err(|failure| match failure.exit {
             Exit::NOT_FOUND => Failure::new(
                 Exit::REFUSED,
@@ -187,7 +190,7 @@ impl UpgradeTarget {
         let (name, until) = (&self.runs.server, Instant::now() + Duration::from_millis(limit.0));
         let call = ApiCall::new(Method::POST, PROGRAM.into_iter().chain(["start"])).without_key();
         let start = StartProgram { sha256: program.sha256.clone() };
-        self.client.send(call.json(&start)?).await?;
+        self.client.send(call.with_timeout(HASH_TIMEOUT).json(&start)?).await?;
         let back = async {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
