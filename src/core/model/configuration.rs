@@ -206,7 +206,7 @@ impl Scope for ConfigTree {
     }
 
     /// Templates convert no text: another result would deploy their jobs again.
-    fn is_format_2(&self) -> bool {
+    fn is_legacy(&self) -> bool {
         true
     }
 

@@ -15,7 +15,7 @@ use crate::model::schedule::{MissedRunPolicy, RunTime, Schedule};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepAction;
 use crate::state::budgets::BudgetChange;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Job};
 
@@ -121,7 +121,7 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
             pass.plan.schedule_replan(next + delay);
         }
         let job = id.clone();
-        let due = if schedule.zone.is_utc() || pass.state.format() < THIRD {
+        let due = if schedule.zone.is_utc() || !pass.state.has(Rule::RunTimes) {
             RunChange::Due { job, version, trigger, expected, times, next }
         } else {
             let times = times.into_iter().map(|at| RunTime::in_zone(at, &schedule.zone)).collect();

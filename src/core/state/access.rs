@@ -9,7 +9,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::event::{AccessEvent, Event};
-use super::format::{SECOND, THIRD};
+use super::format::Rule;
 use super::projects::format_list;
 use super::table::{Change, Table};
 use super::time::{change_each, shift_all};
@@ -107,10 +107,14 @@ impl Change for AccessChange {
 
     fn format(&self) -> u32 {
         if matches!(self, Self::AdmitBySecret { .. } | Self::DeclareToken { .. }) {
-            return THIRD;
+            return Rule::DeclaredAccess.format();
         }
-        let Self::CreateToken { token, .. } = self else { return SECOND };
-        if token.allow.iter().any(|one| one.needs_third_format()) { THIRD } else { SECOND }
+        let Self::CreateToken { token, .. } = self else { return Rule::Access.format() };
+        if token.allow.iter().any(|one| one.needs_third_format()) {
+            Rule::FinerPermissions.format()
+        } else {
+            Rule::Access.format()
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {
@@ -343,7 +347,7 @@ impl Table for AccessTable {
             for token in restored.tokens.values() {
                 let is_left = token.holder.is_some()
                     || token.created_by == declared::TOKEN_CREATOR
-                    || (now.format() >= THIRD && token.is_server_admin_token());
+                    || (now.has(Rule::NoForeignServerTokens) && token.is_server_admin_token());
                 if !is_left && !self.tokens.contains_key(&token.name) {
                     self.put_token(token.clone());
                 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::command::Adoption;
-use super::format::{FOURTH, SECOND};
+use super::format::Rule;
 use super::projects::SpecOrigin;
 use super::{ApplyContext, Placement, Rejected, RejectedCode, Reply, State};
 use crate::limits::ADOPT_TASKS_MAX;
@@ -61,11 +61,10 @@ impl State {
         if let Some(rule) = spec.placement.require.iter().find(|rule| !rule.holds(node)) {
             return Some(format!("node {name} does not keep the rule {rule}"));
         }
-        match self
-            .data_node(&spec.id(), spec, *index)
-            .map(|node| node.filter(|_| self.format() >= FOURTH))
-        {
-            Ok(Some(other)) if other != name => return Some(format!("its data is on {other}")),
+        match self.data_node(&spec.id(), spec, *index) {
+            Ok(Some(other)) if other != name && self.has(Rule::VolumeRecords) => {
+                return Some(format!("its data is on {other}"));
+            }
             Err(wait) => return Some(wait.to_string()),
             Ok(_) => {}
         }
@@ -176,7 +175,7 @@ impl ApplyContext<'_> {
             let Some(placed) = self.state.allocs.get(&id) else { continue };
             let mut alloc = (**placed).clone();
             alloc.grant.adopted = one.containers.clone().into();
-            if self.state.format() >= SECOND {
+            if self.state.has(Rule::AdoptedMesosTasks) {
                 *alloc.grant.mesos_task =
                     one.origin.strip_prefix(Adoption::MESOS_ORIGIN_PREFIX).map(str::to_owned);
             }

@@ -10,7 +10,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
-use super::format::THIRD;
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{ALERT_RULES_MAX, ALERTS_MAX, RULE_FILES_MAX};
@@ -78,7 +78,7 @@ impl Change for AlertChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        Rule::Alerts.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::availability::ServingCounts;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
-use super::format::FOURTH;
+use super::format::Rule;
 use super::jobs::JobOutcome;
 use super::{AllocChange, ApplyContext, Command, Event, Rejected, Reply, State, cost};
 use crate::limits::ALLOCATION_NOTES_KEPT;
@@ -60,7 +60,7 @@ impl ApplyContext<'_> {
         let is_known = job
             .homes
             .get(&alloc.index)
-            .is_some_and(|home| *home == alloc.node || self.state.format() < FOURTH);
+            .is_some_and(|home| *home == alloc.node || !self.state.has(Rule::VolumeRecords));
         if has_home && alloc.desired == Desired::Run && !is_known {
             self.work.add(cost::JOB);
             let mut job = (**job).clone();

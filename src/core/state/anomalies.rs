@@ -7,7 +7,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::THIRD;
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{ANOMALIES_KEPT_PER_JOB, ANOMALY_CHANGES_MAX, ANOMALY_JOBS_MAX};
@@ -25,7 +25,7 @@ impl Change for AnomalyChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        Rule::Anomalies.format()
     }
 
     fn base_work(&self, state: &State) -> u64 {

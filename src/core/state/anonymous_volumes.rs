@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use super::format::Rule;
 use super::{ApplyContext, State, cost};
 use crate::limits::PURGES_KEPT;
 use crate::model::allocation::{Allocation, Desired};
@@ -56,7 +57,9 @@ impl ApplyContext<'_> {
     /// Records a purge, so that agents remove the anonymous volumes of a job.
     pub(super) fn purge_volumes(&mut self, id: &JobId) {
         let Ok(mut job) = self.require_job(id) else { return };
-        if self.state.is_format_2() || !job.versions.iter().any(|known| known.spec.is_compose()) {
+        if !self.state.has(Rule::AnonymousVolumes)
+            || !job.versions.iter().any(|known| known.spec.is_compose())
+        {
             return;
         }
         self.work.add(cost::JOB);

@@ -8,7 +8,7 @@ use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
-use super::format::{SECOND, THIRD};
+use super::format::Rule;
 use super::projects::ProjectChange;
 use super::runs::CellCount;
 use super::table::Change;
@@ -67,7 +67,7 @@ impl State {
                 return Err(Rejected::new(RejectedCode::Postponed, "its log entry is full"));
             }
             let applied = self.apply(Stamp { at: stamp.at - self.time_set.back, ..stamp }, request);
-            if self.is_bounded() {
+            if self.has(Rule::BoundedWork) {
                 work += applied.work;
             }
             if applied.unfinished {
@@ -114,14 +114,14 @@ impl State {
             Command::Zk(_) | Command::ImportZk { .. } => false,
             _ => !self.runs.is_idle(),
         };
-        let before = (may_start_steps && !self.is_bounded()).then(|| self.clone());
+        let before = (may_start_steps && !self.has(Rule::BoundedWork)).then(|| self.clone());
         let mut cells = if before.is_some() { CellCount::Trial(0) } else { CellCount::All };
         loop {
             let mut change = ApplyContext::new(self, stamp);
             change.cells = cells;
-            change.trace = request.trace.filter(|_| !change.state.is_format_2());
+            change.trace = if change.state.has(Rule::Traces) { request.trace } else { None };
             let mut reply = change.execute(&request.command);
-            if change.state.format() < super::format::FOURTH {
+            if !change.state.has(Rule::RefusalReasons) {
                 reply = reply.map_err(|rejected| Rejected::new(rejected.code, rejected.message));
             }
             if reply.is_ok() {
@@ -161,7 +161,7 @@ impl State {
                     ..
                 }
         );
-        may_multiply && self.format() == SECOND
+        may_multiply && self.has(Rule::Workflows) && !self.has(Rule::BoundedWork)
     }
 
     /// In a cluster of format 2, whose `apply` has no bounds: refuses a request that would exceed
@@ -171,7 +171,7 @@ impl State {
     /// The bound.
     pub fn check_bounds(&self, request: &Request) -> Result<(), Rejected> {
         let too_large = |message: String| Err(Rejected::new(RejectedCode::TooLarge, message));
-        let mut copy = Self { format: THIRD, ..self.clone() };
+        let mut copy = Self { format: Rule::BoundedWork.format(), ..self.clone() };
         copy.last.index += 1;
         let (rest, mut next, mut work) = (Request::from(Command::Continue), request, 0);
         loop {
@@ -201,7 +201,7 @@ impl State {
 
     /// A meter for work that can't be divided, such as filling in the templates of one job.
     pub(crate) fn check_meter(&self) -> WorkMeter {
-        if self.is_bounded() {
+        if self.has(Rule::BoundedWork) {
             WorkMeter::new(CHECK_WORK_MS * MILLISECOND)
         } else {
             WorkMeter::unlimited()
@@ -246,7 +246,8 @@ pub(super) struct ApplyContext<'s> {
 
 impl<'s> ApplyContext<'s> {
     pub(super) fn new(state: &'s mut State, stamp: Stamp) -> Self {
-        let work = WorkMeter::new(if state.is_bounded() { REQUEST_WORK_MAX } else { u64::MAX });
+        let work =
+            WorkMeter::new(if state.has(Rule::BoundedWork) { REQUEST_WORK_MAX } else { u64::MAX });
         Self {
             state,
             stamp,

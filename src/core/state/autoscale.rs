@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::format::{FOURTH, THIRD};
+use super::format::Rule;
 use super::table::Change;
 use super::{ApplyContext, Command, Event, Job, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{AUTOSCALE_PIN_MS_MAX, REPLICAS_MAX};
@@ -45,8 +45,10 @@ impl Change for ScalingChange {
 
     fn format(&self) -> u32 {
         match &self.action {
-            ScalingAction::Decide { decision, .. } if !decision.gap.is_empty() => FOURTH,
-            _ => THIRD,
+            ScalingAction::Decide { decision, .. } if !decision.gap.is_empty() => {
+                Rule::ScalingGaps.format()
+            }
+            _ => Rule::Autoscaling.format(),
         }
     }
 

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::format::Rule;
 use super::{Job, State};
 use crate::model::allocation::{Allocation, StopReason};
 use crate::model::job::JobKind;
@@ -52,7 +53,9 @@ impl State {
         }
         let serves = |other: &Arc<Allocation>| other.id != alloc.id && self.serves(job, other);
         if !respects_availability(reason) || self.is_drain_overdue(alloc, reason, at) {
-            match serving.0.get_mut(&alloc.job).filter(|_| self.is_bounded()) {
+            let known =
+                if self.has(Rule::BoundedWork) { serving.0.get_mut(&alloc.job) } else { None };
+            match known {
                 Some(known) if !self.live_in(&alloc.job, alloc.index).any(serves) => {
                     *known = known.saturating_sub(1);
                 }

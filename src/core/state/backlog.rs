@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::budgets::BudgetWork;
 use super::bulk::{AllocAction, JobAction};
+use super::format::Rule;
 use super::runs::{ParentStep, RunAction, TriggerKey};
 use super::variables::PreviousVariable;
 use super::{ApplyContext, Command, Event, Rejected, Reply, State, cost};
@@ -115,8 +116,10 @@ impl ApplyContext<'_> {
             FollowUp::FillGroup(..) | FollowUp::Ended(..) | FollowUp::Advance(_)
         );
         // The number of follow-ups is part of format 2.
-        let last = self.follow_ups.back().filter(|_| may_merge && self.state.is_bounded());
-        if last.is_none_or(|last| **last != follow_up) {
+        let is_merged = may_merge
+            && self.state.has(Rule::BoundedWork)
+            && self.follow_ups.back().is_some_and(|last| **last == follow_up);
+        if !is_merged {
             self.follow_ups.push_back(Arc::new(follow_up));
         }
     }
@@ -154,7 +157,7 @@ impl ApplyContext<'_> {
 
     /// Executes the follow-ups of a command, or moves them to the backlog.
     pub(super) fn follow_up(&mut self) {
-        let rounds = if self.state.is_bounded() { usize::MAX } else { FOLLOW_UPS_MAX };
+        let rounds = if self.state.has(Rule::BoundedWork) { usize::MAX } else { FOLLOW_UPS_MAX };
         let mut seen = 0;
         for _ in 0..rounds {
             if seen < self.events_so_far() {

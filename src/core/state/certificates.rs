@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::{SECOND, THIRD};
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::{AccessEvent, ApplyContext, Event, Rejected, RejectedCode, Reply, State};
 use crate::limits::{
@@ -56,8 +56,10 @@ impl Change for CertificateChange {
             | Self::Remove(_)
             | Self::SetAccount(_)
             | Self::SetAnswers(_)
-            | Self::Failed(_) => SECOND,
-            Self::SetOrder(..) | Self::ClearFailures(_) | Self::SetDirectory(_) => THIRD,
+            | Self::Failed(_) => Rule::Certificates.format(),
+            Self::SetOrder(..) | Self::ClearFailures(_) | Self::SetDirectory(_) => {
+                Rule::AcmeOrders.format()
+            }
         }
     }
 
@@ -299,7 +301,7 @@ impl Table for CertificateTable {
         let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
         let restored = std::mem::replace(self, now.certificates.clone());
         let used = restored.used_directory();
-        if self.used_directory().is_none() && now.format() >= THIRD {
+        if self.used_directory().is_none() && now.has(Rule::AcmeOrders) {
             self.directory = restored.directory;
         }
         for (host, one) in restored.by_host {
@@ -324,7 +326,7 @@ fn refused(code: RejectedCode, message: impl Into<String>) -> Result<Reply, Reje
 
 impl ApplyContext<'_> {
     fn change_certificates(&mut self, change: &CertificateChange) -> Result<Reply, Rejected> {
-        let keeps_orders = self.state.format() >= THIRD;
+        let keeps_orders = self.state.has(Rule::AcmeOrders);
         let table = &mut self.state.certificates;
         let concerned = match change {
             CertificateChange::Put(one) => {

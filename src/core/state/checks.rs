@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::format::{FOURTH, THIRD};
+use super::format::Rule;
 use super::table::Change;
 use super::{
     ApplyContext, Command, DeploymentChange, Job, JobChange, Rejected, Reply, State, cost,
@@ -61,7 +61,7 @@ impl Change for StepChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        Rule::DeploymentChecks.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {
@@ -71,7 +71,9 @@ impl Change for StepChange {
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
         let (mut deployment, job) = context.active_deployment(self.deployment)?;
         let current = match self.decision {
-            StepDecision::Fail(_) if context.state.format() >= FOURTH => deployment.judged_steps(),
+            StepDecision::Fail(_) if context.state.has(Rule::PausedChecks) => {
+                deployment.judged_steps()
+            }
             _ => deployment.running_steps(),
         };
         let current = current.filter(|steps| steps.round == self.round);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::format::FOURTH;
+use super::format::Rule;
 use super::{ApplyContext, Rejected, RejectedCode, State, cost};
 use crate::limits::{BINDINGS_MAX, FRAMEWORKS_MAX, RECEIVERS_MAX, SILENCES_MAX, SOURCES_MAX};
 use crate::model::name::ProjectName;
@@ -70,7 +70,7 @@ impl State {
 
     /// The number of projects that have a share; none below format 4, which has no shares.
     pub(crate) fn sharing_projects(&self) -> Option<usize> {
-        (self.format() >= FOURTH).then(|| self.projects.all().len())
+        (self.has(Rule::LimitShares)).then(|| self.projects.all().len())
     }
 
     /// For the project of each preview, that of its source.
@@ -92,7 +92,7 @@ impl ApplyContext<'_> {
         project: Option<&ProjectName>,
         full: Rejected,
     ) -> Result<(), Rejected> {
-        if self.state.format() < FOURTH {
+        if !self.state.has(Rule::LimitShares) {
             return Err(full);
         }
         let (whole, rows) = self.state.use_of(limit, self.stamp.at);

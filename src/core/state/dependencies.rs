@@ -14,7 +14,7 @@ use crate::model::dependency::{find_cycle, format_cycle, has_cycle};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::work::WorkMeter;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 
 impl State {
     /// The jobs that need this one: they depend on it, or run with it.
@@ -111,7 +111,7 @@ impl State {
             self.index_avoid_rules(&id, job.spec());
             let earlier = before.as_ref().and_then(|before| before.workflow.as_ref());
             if let Some((before, now)) = earlier.zip(job.spec().workflow.as_ref())
-                && self.format() >= FOURTH
+                && self.has(Rule::BoundedEstimates)
             {
                 self.budgets.remove_outdated(&id, before, now);
             }
@@ -149,7 +149,7 @@ impl State {
 impl ApplyContext<'_> {
     /// Gives the dependents with `restart` a new version, which waits for the update of this job.
     pub(super) fn restart_dependents(&mut self, id: &JobId) {
-        if self.state.is_format_2() {
+        if !self.state.has(Rule::DependencyRestarts) {
             return;
         }
         self.work.add_each(self.state.needed_by(id).count(), cost::LOOKUP);
@@ -174,7 +174,7 @@ impl ApplyContext<'_> {
         let id = spec.id();
         let had: BTreeSet<&JobId> =
             self.state.jobs.get(&id).into_iter().flat_map(|job| job.spec().needs()).collect();
-        if self.state.is_bounded() && spec.needs().all(|needed| had.contains(needed)) {
+        if self.state.has(Rule::BoundedWork) && spec.needs().all(|needed| had.contains(needed)) {
             return Ok(());
         }
         self.work.add_each(spec.needs().count(), cost::ROW);

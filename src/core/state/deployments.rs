@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::format::FOURTH;
+use super::format::Rule;
 use super::jobs::Reversion;
 use super::{
     ApplyContext, DeploymentChange, Event, Job, JobChange, Rejected, RejectedCode, Reply, State,
@@ -62,7 +62,7 @@ impl State {
                     Some(steps) => steps.peak_share(),
                     None => job.spec().update.traffic,
                 };
-                let share = share.filter(|_| self.format() >= FOURTH).unwrap_or(0);
+                let share = if self.has(Rule::GrowingCanaries) { share.unwrap_or(0) } else { 0 };
                 count.max((wanted * u32::from(share)).div_ceil(1000)).min(wanted)
             }
             UpdateStrategy::BlueGreen { .. } => wanted,
@@ -390,7 +390,10 @@ impl ApplyContext<'_> {
 
     /// A secret that a version takes and that was written since, with the number of its earlier value.
     fn secret_changed_since(&self, job: &Job, version: u64) -> Option<(SecretId, u64)> {
-        let known = job.version(version).filter(|_| !self.state.is_format_2())?;
+        if !self.state.has(Rule::SecretsInReverts) {
+            return None;
+        }
+        let known = job.version(version)?;
         // A version that a revert has made runs replicas from before.
         let since = job.version(known.runs_as).unwrap_or(known).at;
         self.work.add_each(known.spec.secrets().count(), cost::LOOKUP);

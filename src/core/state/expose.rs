@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::format::Rule;
 use super::{ApplyContext, Job, Rejected, RejectedCode, State, cost};
 use crate::limits::{EXPOSED_ROUTES_MAX, SERVICE_PORTS};
 use crate::model::expose::{ExposeSpec, Mode, PathPrefix, RouteKey, ServicePort};
@@ -39,7 +40,7 @@ impl State {
     pub(super) fn check_routes(&self, spec: &JobSpec) -> Result<(), Rejected> {
         let (id, count) = (spec.id(), route_count(spec));
         let had = self.jobs.get(&id).map_or(0, |job| route_count(job.spec()));
-        if !self.is_bounded() || count <= EXPOSED_ROUTES_MAX.max(had) {
+        if !self.has(Rule::RouteLimit) || count <= EXPOSED_ROUTES_MAX.max(had) {
             return Ok(());
         }
         let message = format!(
@@ -136,8 +137,11 @@ impl State {
 impl ApplyContext<'_> {
     /// Refuses HTTP routes and TLS passthrough on one host name: proxies could not see the paths.
     fn check_passthrough(&self, id: &JobId, wanted: &ExposeSpec) -> Result<(), Rejected> {
+        if !self.state.has(Rule::ExclusivePassthrough) {
+            return Ok(());
+        }
         let is_passthrough = wanted.mode == Mode::Tls;
-        for host in wanted.all_hosts().filter(|_| self.state.is_bounded()) {
+        for host in wanted.all_hosts() {
             // The first path of a host, and the only one of passthrough.
             let root = RouteKey::Name { host: Some(host.clone()), path: PathPrefix::default() };
             let routes = self.state.route_owners.range(root..).take(if is_passthrough {

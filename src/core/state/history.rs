@@ -12,7 +12,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::eviction::EvictionIndex;
-use super::format::FOURTH;
+use super::format::Rule;
 use super::table::Table;
 use super::time::{change_each, shift_all};
 use super::{Event, EventRecord, ProjectEvent, State, cost};
@@ -165,7 +165,7 @@ impl State {
         if newer == 0 {
             self.history.recent.remove(&owner);
         }
-        if self.format() < FOURTH {
+        if !self.has(Rule::OlderEvents) {
             return 0;
         }
         if !self.history.expired.contains_key(&None) {
@@ -193,7 +193,7 @@ impl State {
 
     /// Records that the last event has ended a project, before that is removed. Returns the work.
     pub(crate) fn record_project_end(&mut self, name: &ProjectName) -> u64 {
-        if self.format() < FOURTH {
+        if !self.has(Rule::DeletedProjects) {
             return 0;
         }
         let end = ProjectEnd {

@@ -8,6 +8,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::allocations::alloc_event;
+use super::format::Rule;
 use super::{AllocChange, ApplyContext, Job, cost};
 use crate::limits::INCIDENTS_KEPT_PER_JOB;
 use crate::model::allocation::{AllocStatus, Allocation, TaskState};
@@ -130,7 +131,7 @@ fn survived_failure(exits: &ExitLog) -> Option<ExitRecord> {
 impl ApplyContext<'_> {
     /// Records the exits that a report adds to an allocation.
     pub(super) fn record_exits(&mut self, before: &Allocation, alloc: &Allocation) {
-        if self.state.is_format_2() {
+        if !self.state.has(Rule::Incidents) {
             return;
         }
         let now = self.stamp.at;
@@ -174,7 +175,7 @@ impl ApplyContext<'_> {
 
     /// Counts the replacement of a failed allocation as a restart.
     pub(super) fn record_reschedule(&mut self, failed: &Allocation) {
-        if !self.state.is_format_2() {
+        if self.state.has(Rule::Incidents) {
             self.update_failure_history(failed, |history, job| {
                 history.add_restarts(job, failed, 1)
             });

@@ -15,6 +15,7 @@ use super::autoscale::ScalingAction;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::expose::route_count;
+use super::format::Rule;
 use super::images::ImagePins;
 use super::incidents::FailureHistory;
 use super::ownership::SeparationExceptions;
@@ -419,7 +420,7 @@ impl ApplyContext<'_> {
         self.update_volume_keys(id, &spec);
         // It is copied, and compared with each version; a very large one only with the newest.
         let size = work::of(&spec);
-        let compared = if self.state.is_bounded() {
+        let compared = if self.state.has(Rule::BoundedWork) {
             job.versions.len().min(1 + (CHECK_WORK_MS * MILLISECOND / size) as usize)
         } else {
             job.versions.len()
@@ -469,7 +470,7 @@ impl ApplyContext<'_> {
         let was_workflow = before.kind == JobKind::Workflow;
         let had = before.labels.get(LABEL_ID).filter(|_| !job.purged);
         if spec.labels.get(LABEL_ID).is_some_and(|id| had != Some(id))
-            && self.state.format() >= super::format::SECOND
+            && self.state.has(Rule::MarathonApi)
         {
             job.labelled_at = Some(at);
         }

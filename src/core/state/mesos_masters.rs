@@ -7,7 +7,7 @@
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::THIRD;
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::znodes::{ZkBatch, ZkCaller, ZkRequest, Znode};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
@@ -97,7 +97,7 @@ impl Change for MesosMasterChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        Rule::MesosMasters.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::backlog::FollowUp;
+use super::format::Rule;
 use super::{AllocChange, AllocMove, ApplyContext, Command, Rejected, Reply, cost};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::allocation::{AllocStatus, Allocation, Move, StopReason};
@@ -17,7 +18,7 @@ const FRAMEWORK_REPLACE_AFTER: Millis = Millis::from_secs(75);
 impl crate::State {
     /// How long an allocation outlasts the loss of its node; none without its job.
     pub fn replace_after(&self, alloc: &Allocation) -> Option<Millis> {
-        if alloc.framework_task().is_some() && self.format() >= crate::format::FOURTH {
+        if alloc.framework_task().is_some() && self.has(Rule::FrameworkTasksWait) {
             return Some(FRAMEWORK_REPLACE_AFTER);
         }
         Some(self.job(&alloc.job)?.policies_of(alloc.version).disconnect.replace_after)

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::format::{FOURTH, THIRD};
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX};
@@ -73,10 +73,14 @@ impl Change for NetworkChange {
     }
 
     fn format(&self) -> u32 {
-        use NetworkEdit::{AssignService, DropTunnel, ReleaseService};
-        let is_newer =
-            |edit| matches!(edit, &(DropTunnel(_) | AssignService(..) | ReleaseService(_)));
-        if self.0.iter().any(is_newer) { FOURTH } else { THIRD }
+        let rule = |edit: &NetworkEdit| match edit {
+            NetworkEdit::DropTunnel(_) => Rule::LostNodeKeys,
+            NetworkEdit::AssignService(..) | NetworkEdit::ReleaseService(_) => {
+                Rule::ServiceAddresses
+            }
+            _ => Rule::ClusterNetworks,
+        };
+        self.0.iter().map(|edit| rule(edit).format()).fold(Rule::ClusterNetworks.format(), u32::max)
     }
 
     fn base_work(&self, _state: &State) -> u64 {

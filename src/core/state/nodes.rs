@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::bulk::AllocAction;
+use super::format::Rule;
 use super::{ApplyContext, Event, NodeChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{
     MESSAGE_BYTES_MAX, NODE_LOSSES_KEPT, PROBATION_LOSSES, PROBATION_MS, PROBATION_MS_MAX,
@@ -101,7 +102,10 @@ impl ApplyContext<'_> {
 
     /// After a restore: an agent that stays connected does not say again what it is and can do.
     pub(super) fn keep_node_specs(&mut self, before: &State) {
-        for current in before.nodes().filter(|_| before.format() >= super::format::FOURTH) {
+        if !before.has(Rule::RestoresKeepNodeSpecs) {
+            return;
+        }
+        for current in before.nodes() {
             let saved = self.state.node(&current.name).map(Arc::as_ref);
             let is_outdated =
                 |saved: &&Node| saved.agent_id == current.agent_id && saved.spec != current.spec;
@@ -211,7 +215,7 @@ impl ApplyContext<'_> {
         let enough = self.work.used() + 2 * REQUEST_WORK_MAX;
         // Newest first: of two for the same replica, the newer one was running.
         for alloc in lost.iter().rev() {
-            if self.state.is_bounded() && self.work.used() > enough {
+            if self.state.has(Rule::BoundedWork) && self.work.used() > enough {
                 break;
             }
             if let Some(job) = self.state.jobs.get(&alloc.job) {

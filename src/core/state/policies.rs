@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::event::PolicyEvent;
-use super::format::{SECOND, THIRD};
+use super::format::Rule;
 use super::projects::{SpecOrigin, format_list};
 use super::table::{Change, Table};
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, cost};
@@ -44,9 +44,13 @@ impl Change for PolicyChange {
     }
 
     fn format(&self) -> u32 {
-        let Self::Put(policies) = self else { return SECOND };
+        let Self::Put(policies) = self else { return Rule::Policies.format() };
         let mut rules = policies.iter().flat_map(|policy| &policy.rules);
-        if rules.any(|rule| matches!(rule.check, PolicyCheck::Forbid(_))) { THIRD } else { SECOND }
+        if rules.any(|rule| matches!(rule.check, PolicyCheck::Forbid(_))) {
+            Rule::ForbidPolicies.format()
+        } else {
+            Rule::Policies.format()
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::THIRD;
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{POOL_NODES_MAX, POOLS_MAX};
@@ -54,7 +54,7 @@ impl Change for PoolChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        Rule::Pools.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::FOURTH;
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::time::change_each;
 use super::{ApplyContext, Command, Rejected, Reply, State, cost};
@@ -37,7 +37,7 @@ impl Change for ProxyChange {
     }
 
     fn format(&self) -> u32 {
-        FOURTH
+        Rule::ProxyRecords.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {

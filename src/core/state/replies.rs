@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::eviction::EvictionIndex;
-use super::format::FOURTH;
+use super::format::Rule;
 use super::frameworks::LaunchRefusal;
 use super::time::{change_each, shift_all};
 use super::topics::TopicOutcome;
@@ -165,7 +165,7 @@ impl ReplyTable {
 
 impl State {
     fn key_owner(&self, request: &Request) -> Option<Arc<KeyOwner>> {
-        request.key_owner.clone().filter(|_| self.format() >= FOURTH)
+        if self.has(Rule::KeyOwners) { request.key_owner.clone() } else { None }
     }
 
     pub(super) fn stored_reply(&self, request: &Request) -> Option<Result<Reply, Rejected>> {

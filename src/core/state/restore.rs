@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::backlog::FollowUp;
-use super::format::FOURTH;
+use super::format::Rule;
 use super::table::Table;
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, snapshot};
 use crate::limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
@@ -107,7 +107,7 @@ impl ApplyContext<'_> {
     ) -> Result<T, Rejected> {
         let staging = std::mem::take(&mut self.state.staging);
         let result = self.read(&staging, length, checksum).and_then(|saved| restore(self, saved));
-        if result.is_err() && !self.state.is_format_2() {
+        if result.is_err() && self.state.has(Rule::KeptUploads) {
             self.state.staging = staging;
         }
         result
@@ -169,7 +169,7 @@ impl ApplyContext<'_> {
         options: &RestoreOptions,
     ) -> Result<Reply, Rejected> {
         // It was saved while cluster time was ahead, and its deadlines would not pass until then.
-        if self.state.is_bounded() && restored.last.at > self.stamp.at {
+        if self.state.has(Rule::SettableTime) && restored.last.at > self.stamp.at {
             restored.shift_times(self.stamp.at.ahead_of(restored.last.at));
         }
         if let Some(project) = options.project.as_ref().or(restored.only_project()) {
@@ -180,7 +180,7 @@ impl ApplyContext<'_> {
         let now: &State = self.state;
         if options.keep_zk {
             restored.keep_zk_of(now);
-        } else if now.is_format_2() {
+        } else if !now.has(Rule::ZkRestores) {
             restored.zk.take_over_from(&now.zk);
         } else {
             restored.restore_zk_over(now)?;
@@ -206,10 +206,10 @@ impl ApplyContext<'_> {
         restored.retired_servers = now.retired_servers.clone();
         restored.projects.users = restored.projects.users.max(now.projects.users);
         restored.ensure_projects();
-        if now.format() >= FOURTH {
+        if now.has(Rule::RestoresKeepTopics) {
             restored.merge_topics(now, options.replace_topics);
         }
-        if now.format() >= FOURTH && !other {
+        if now.has(Rule::RestoresKeepProgress) && !other {
             restored.runs.keep_progress(&now.runs);
             for project in restored.projects.all() {
                 restored.budgets.keep_spending(&now.budgets, &project.name);
@@ -239,9 +239,11 @@ impl ApplyContext<'_> {
         self.begin_separation();
         self.keep_all_auth_jobs(saved_format);
         self.sync_receivers();
-        // Restored triggers subscribe, and take what is waiting.
-        for topic in self.state.topics.clone().all().filter(|_| before.format() >= FOURTH) {
-            self.defer(FollowUp::Topic(topic.id.clone()));
+        if before.has(Rule::RestoresKeepTopics) {
+            // Restored triggers subscribe, and take what is waiting.
+            for topic in self.state.topics.clone().all() {
+                self.defer(FollowUp::Topic(topic.id.clone()));
+            }
         }
         self.emit(Event::Restored);
         Ok(Reply::Done)

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::AccessTable;
 use super::event::AccessEvent;
-use super::format::{FOURTH, SECOND, THIRD};
+use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::cluster_limits::ClusterLimit;
@@ -46,16 +46,26 @@ impl Change for RoleChange {
     }
 
     fn format(&self) -> u32 {
-        let needs_third = match self {
-            Self::ExtendOlderThan(_) => return FOURTH,
-            Self::Put(role) => role.rules.iter().any(|rule| rule.permission.needs_third_format()),
-            Self::Bind(one) | Self::Unbind(one) => matches!(one.subject, Subject::Source(_)),
-            Self::PutIssuer(issuer) => {
-                issuer.provider().is_some_and(|provider| provider.groups_separator.is_some())
+        let rule = match self {
+            Self::ExtendOlderThan(_) => Rule::RoleExtension,
+            Self::Put(role)
+                if role.rules.iter().any(|rule| rule.permission.needs_third_format()) =>
+            {
+                Rule::FinerPermissions
             }
-            _ => false,
+            Self::Bind(one) | Self::Unbind(one) if matches!(one.subject, Subject::Source(_)) => {
+                Rule::Sources
+            }
+            Self::PutIssuer(issuer)
+                if issuer
+                    .provider()
+                    .is_some_and(|provider| provider.groups_separator.is_some()) =>
+            {
+                Rule::GroupsSeparator
+            }
+            _ => Rule::CustomRoles,
         };
-        if needs_third { THIRD } else { SECOND }
+        rule.format()
     }
 
     fn base_work(&self, state: &State) -> u64 {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bulk::JobAction;
 use super::event::{AccessEvent, Event};
-use super::format::{SECOND, THIRD};
+use super::format::Rule;
 use super::projects::format_list;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, JobChange, Rejected, RejectedCode, Reply, State, cost};
@@ -60,7 +60,11 @@ impl Change for SecretChange {
     }
 
     fn format(&self) -> u32 {
-        if matches!(self, Self::RestoreWithoutKeys { keep_zk: true, .. }) { THIRD } else { SECOND }
+        if matches!(self, Self::RestoreWithoutKeys { keep_zk: true, .. }) {
+            Rule::ZkRestores.format()
+        } else {
+            Rule::Secrets.format()
+        }
     }
 
     fn base_work(&self, _: &State) -> u64 {

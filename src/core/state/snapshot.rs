@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::Remainder;
 use super::codec::{self, CodecError};
-use super::format::{FORMAT, FOURTH};
+use super::format::{FORMAT, Rule};
 use super::notifications::SharedAlerts;
 use super::projects::ProjectRow;
 use super::replies::StoredReply;
@@ -231,7 +231,7 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     }
     let mut shared = SharedRowData::default();
     for alloc in state.allocs.values() {
-        if state.is_bounded() && shared.same_spec(alloc).is_some() {
+        if state.has(Rule::SharedSnapshotWorkflows) && shared.same_spec(alloc).is_some() {
             put(RowRef::SameAttempt(&Allocation { own_spec: None, ..(**alloc).clone() }))?
         } else {
             put(RowRef::Alloc(alloc))?
@@ -270,13 +270,17 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
         put(RowRef::Table(&row))?;
     }
     for row in state.runs.rows() {
-        put(RowRef::Run(if state.is_bounded() { shared.workflows.omit(state, row) } else { row }))?;
+        put(RowRef::Run(if state.has(Rule::SharedSnapshotWorkflows) {
+            shared.workflows.omit(state, row)
+        } else {
+            row
+        }))?;
     }
     for row in state.projects.rows().chain(state.only_project.clone().map(ProjectRow::Only)) {
         put(RowRef::Project(row))?;
     }
     for mut row in table_rows {
-        let is_same = state.format() >= FOURTH && shared.alerts.omit(&mut row);
+        let is_same = state.has(Rule::SharedSnapshotAlerts) && shared.alerts.omit(&mut row);
         put(if is_same { RowRef::SameAlert(&row) } else { RowRef::Table(&row) })?;
     }
     for remainder in &state.backlog {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use super::format::FOURTH;
+use super::format::Rule;
 use super::{Job, State};
 use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
@@ -44,7 +44,7 @@ impl State {
                 .next()
                 .filter(|_| self.keeps_homes(spec) && spec.has_local_data());
             let bound =
-                (self.format() >= FOURTH).then(|| self.data_node(id, spec, 0).ok()).flatten();
+                (self.has(Rule::VolumeRecords)).then(|| self.data_node(id, spec, 0).ok()).flatten();
             bound.flatten().or(first).cloned()
         };
         let members = || self.group(&id.project, group);

@@ -25,7 +25,7 @@ use crate::rpc::v1::networks_client::NetworksClient;
 use crate::rpc::v1::{NetworkReport, NetworkUpdate};
 use crate::rpc::{pack, unpack};
 use crate::servers::{LocalServer, LocalServers};
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::{Command, Request, State};
 use crate::tables::{FIGURES, Outcome, failed, figure_row, object};
 use crate::{jobfile, millis, server};
@@ -84,7 +84,8 @@ async fn measure(
     };
     let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(setup)?;
     let names = nodes::connect_all_as(options, addr, HeartbeatControl::default(), describe).await?;
-    wait_for(consensus, |state| state.format() >= THIRD && state.nodes().count() == count).await;
+    wait_for(consensus, |state| state.has(Rule::ClusterNetworks) && state.nodes().count() == count)
+        .await;
 
     for group in 0..count / GROUP_NODES {
         let name = format!("g{group}");

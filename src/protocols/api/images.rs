@@ -16,7 +16,8 @@ use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::query::image::of_config;
 use crate::server::look_up_image;
-use crate::state::{Job, State, format};
+use crate::state::format::Rule;
+use crate::state::{Job, State};
 
 /// Number of concurrent queries per request.
 const CONCURRENT_QUERIES: usize = 32;
@@ -130,7 +131,7 @@ pub(super) async fn changes(
     pull: bool,
 ) -> Result<Vec<ImageChanges>, Problem> {
     let mut all = vec![ImageChanges::default(); jobs.len()];
-    if state.format() < format::THIRD {
+    if !state.has(Rule::PinnedImages) {
         let refusal = "--pull needs all servers to be upgraded; until then, use orch restart";
         return if pull { Err(Problem::invalid(refusal)) } else { Ok(all) };
     }

@@ -27,7 +27,7 @@ use crate::http::reply::{INDEX_HEADER, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jute::txn::epoch_start;
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
-use crate::state::format::{FOURTH, THIRD};
+use crate::state::format::Rule;
 use crate::state::projects::ProjectChange;
 use crate::state::secrets::SecretChange;
 use crate::state::{self, Command, RestoreOptions};
@@ -52,7 +52,7 @@ pub(super) async fn save_snapshot(
 ) -> Result<Response, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let project = only_project(query.project.as_deref())?;
-    let is_backup = project.is_none() && view.state.format() >= THIRD;
+    let is_backup = project.is_none() && view.state.has(Rule::SnapshotRecords);
     let state = match project {
         Some(name) => {
             view.state.of_project(&name).ok_or_else(|| Problem::not_found("project", name))?
@@ -183,7 +183,7 @@ fn check_topics_stay(
 ) -> Result<(), Problem> {
     let only = options.project.as_ref().or(saved.only_project());
     let has_topics = now.topics().all().any(|one| only.is_none_or(|only| one.id.project == *only));
-    if now.format() >= FOURTH || options.replace_topics || !has_topics {
+    if now.has(Rule::RestoresKeepTopics) || options.replace_topics || !has_topics {
         return Ok(());
     }
     let detail = "topics would lose their messages since the snapshot, as not all servers run this \
@@ -303,14 +303,14 @@ impl SnapshotUpload {
         let before = self.context.newest().await?.state;
         let is_whole = options.project.is_none() && !options.keep_zk;
         let sessions = before.zk().session_count() as u64;
-        let staged = Some(before.clone()).filter(|before| before.format() < FOURTH);
+        let staged = if before.has(Rule::RestoresKeepTopics) { None } else { Some(before.clone()) };
         let saved = blocking(&self.context, move || staged?.staged()).await?;
         if let Some(saved) = &saved {
             check_topics_stay(&before, saved, &options)?;
         }
         if is_whole
             && sessions > 0
-            && before.format() < THIRD
+            && !before.has(Rule::ZkRestores)
             && saved.is_none_or(|saved| saved.only_project().is_none())
         {
             let detail = format!(
@@ -321,7 +321,7 @@ impl SnapshotUpload {
         }
         let keep_zk = options.keep_zk;
         let command = match options.project {
-            _ if options.replace_topics && before.format() >= FOURTH => {
+            _ if options.replace_topics && before.has(Rule::RestoresKeepTopics) => {
                 Command::Restore { length, checksum, options }
             }
             Some(project) => Command::ChangeProject {

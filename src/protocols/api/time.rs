@@ -18,7 +18,7 @@ use crate::limits::CLOCK_DIFFERENCE_MS;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::role::CustomRole;
 use crate::model::time::ahead_or_behind;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::{Command, Rejected, RejectedCode, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] =
@@ -104,6 +104,9 @@ pub(super) fn warnings(
 
 /// The roles that are meant to grant built-in ones, and have none of the permissions of format 3.
 fn outdated_roles(state: &ClusterState) -> Option<String> {
+    if !state.has(Rule::RoleExtension) {
+        return None;
+    }
     let is_outdated = |role: &&Arc<CustomRole>| {
         let permissions = || role.rules.iter().map(|rule| rule.permission);
         permissions()
@@ -111,7 +114,7 @@ fn outdated_roles(state: &ClusterState) -> Option<String> {
             && !permissions().any(Permission::needs_third_format)
             && !role.missing_since_format_2().is_empty()
     };
-    let roles = state.roles().custom().filter(|_| state.format() >= FOURTH).filter(is_outdated);
+    let roles = state.roles().custom().filter(is_outdated);
     let names: Vec<_> = roles.map(|role| role.name.as_str()).collect();
     (!names.is_empty()).then(|| {
         format!(

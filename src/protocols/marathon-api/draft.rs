@@ -29,7 +29,7 @@ use crate::model::name::{GroupName, JobId, ProjectName};
 use crate::model::reason::legacy::{self, NOT_EXPOSED};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::JobChange;
-use crate::state::format::{FOURTH, THIRD};
+use crate::state::format::Rule;
 use crate::state::marathon::{JobWrite, MarathonDeploy, TargetVersion, VersionDeclaration};
 use crate::view::time::Time;
 
@@ -485,16 +485,16 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let is_member =
             state.job(job).is_some_and(|job| !job.purged && job.spec().cluster_task().is_some());
         let is_enabled =
-            self.draft.call.listener.config.cluster_networks && state.format() >= THIRD;
+            self.draft.call.listener.config.cluster_networks && state.has(Rule::ClusterNetworks);
         let cluster_networks = is_member || (check && is_enabled);
         let around =
             TranslationContext { job, version, needs: &needs, jobs: &self.jobs, cluster_networks };
         let translated = if check { form.accept(around) } else { form.translate(around) };
         let mut translated = translated.map_err(|invalid| self.invalid(form.id(), invalid))?;
-        if state.format() < FOURTH {
+        if !state.has(Rule::JobKeysOfFormat4) {
             translated.spec.tasks.iter_mut().for_each(|task| task.translate_for_format_3());
         }
-        if state.format() < THIRD {
+        if !state.has(Rule::RouteSharing) {
             for (port, exposed) in
                 translated.spec.expose.iter().filter(|(_, exposed)| !exposed.rules.is_empty())
             {
@@ -665,7 +665,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 return true;
             };
             // A host name stays with its project.
-            if catalog.state.format() < THIRD || other.project != job.project {
+            if !catalog.state.has(Rule::RouteSharing) || other.project != job.project {
                 unmet.push(format!(
                     "{NOT_EXPOSED} {port}, since job {other} had {place}; change this app again when \
                      that is free"

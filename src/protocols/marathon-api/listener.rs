@@ -29,7 +29,7 @@ use crate::model::marathon::{AnonymousRequest, Config};
 use crate::model::time::Millis;
 use crate::net::Listener;
 use crate::state::Command;
-use crate::state::format::SECOND;
+use crate::state::format::Rule;
 use crate::state::marathon::MarathonChange;
 
 const LEADER: HeaderName = HeaderName::from_static("x-marathon-leader");
@@ -100,7 +100,7 @@ async fn announce(shared: &MarathonListener) -> ControllerResult {
     let server = consensus.me().name;
     loop {
         if let Ok(view) = shared.context.newest().await
-            && view.state.format() >= SECOND
+            && view.state.has(Rule::MarathonApi)
         {
             let serve = MarathonChange::Serve { server: server.clone(), address: address.clone() };
             let is_known = view.state.marathon().address(&server) == Some(address);

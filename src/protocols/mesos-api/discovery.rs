@@ -11,7 +11,7 @@ use crate::consensus::{Consensus, ProposeError};
 use crate::control::Problem;
 use crate::model::marathon::uuid;
 use crate::model::mesos::MesosConfig;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::mesos_masters::{MasterZnode, MesosMasterChange};
 use crate::state::{Command, State};
 
@@ -119,7 +119,7 @@ impl Controller for MesosDiscovery {
                         "--mesos-zk-path: the znode is not written"
                     );
                 }
-                if now.leader.is_some() && state.format() >= THIRD {
+                if now.leader.is_some() && state.has(Rule::MesosMasters) {
                     for change in self.changes(&state, now.ready) {
                         // Other errors come from a change of the leader; the next round repeats it.
                         if let Err(ProposeError::Rejected(error)) =

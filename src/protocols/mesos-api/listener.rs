@@ -38,7 +38,7 @@ use crate::http::{credentials, request_metrics};
 use crate::model::mesos::MesosConfig;
 use crate::model::time::Timestamp;
 use crate::net::Listener;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 
 /// The addresses for which a call of libmesos is logged in one minute.
 const LIBMESOS_LINES: usize = 32;
@@ -168,8 +168,10 @@ async fn call(
             Err(problem) => error_response(problem),
         };
     }
-    if consensus.views().borrow().state.format() < THIRD {
-        let detail = "Mesos' API needs format 3 of the cluster's data; upgrade all servers";
+    if !consensus.views().borrow().state.has(Rule::Frameworks) {
+        let format = Rule::Frameworks.format();
+        let detail =
+            format!("Mesos' API needs format {format} of the cluster's data; upgrade all servers");
         return error_response(Problem::unavailable("no_leader", detail));
     }
     shared.scheduler.handle(&shared, caller, request).await

@@ -397,7 +397,6 @@ fn fields(content: ItemContent) -> Value {
 mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
-    use crate::state::format::THIRD;
 
     #[test]
     fn a_refused_job_has_its_file_and_line() {
@@ -410,7 +409,7 @@ mod tests {
             reader: None,
             plan: SyncPlan::default(),
         };
-        trial.apply(Command::RaiseFormat { format: THIRD }).unwrap();
+        trial.apply(Command::RaiseFormat { format: 3 }).unwrap();
         let mut contents = CommitContents::default();
         for (line, text) in [(1, "job: a\nimage: x"), (4, "job: b\nimage: x\nproject: other")] {
             let spec = read(text, Format::Yaml).unwrap().remove(0);

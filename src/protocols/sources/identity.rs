@@ -12,7 +12,7 @@ use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject};
 use crate::model::source::{SourceId, SourceSpec};
 use crate::model::time::Timestamp;
 use crate::state::State;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::roles::{GrantedRole, RoleDefinition};
 
 /// The only permission of the whole cluster that a source uses, for the policies of its project.
@@ -44,7 +44,7 @@ pub(super) fn rules(state: &State, id: &SourceId, spec: &SourceSpec) -> BTreeSet
 pub(super) fn maker(state: &State, caller: &Caller) -> Option<Arc<ApiToken>> {
     let CallerIdentity::Token(token) = &caller.identity else { return None };
     let kept = ApiToken { digest: Default::default(), ..(**token).clone() };
-    (state.format() >= FOURTH).then(|| Arc::new(kept))
+    (state.has(Rule::SourceMakers)).then(|| Arc::new(kept))
 }
 
 /// What the maker of a source has lost since. An expiry is no loss, and neither is the end of a

@@ -24,7 +24,7 @@ use crate::model::source::{
 use crate::planner::sources::{
     NextSync, WorkDecision, ended_wait, health_step, is_repeated_failure, next_sync, wait_for_work,
 };
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::sources::{ItemWrite, Source, SyncStep};
 use crate::state::{Command, Reply, codec};
 use crate::view::audit::AuditedJob;
@@ -172,7 +172,7 @@ impl SyncLoop {
             cause,
             by: source.request.as_ref().map(|request| request.by.clone()),
             warnings: warnings.map(|text| one_line(text, MESSAGE_BYTES_MAX)).collect(),
-            files: (format >= FOURTH && plan.problems.is_empty())
+            files: (Rule::SourceOptions.applies_at(format) && plan.problems.is_empty())
                 .then(|| contents.defining_files()),
             ..SyncRecord::default()
         };

@@ -12,7 +12,7 @@ use super::core::Core;
 use super::peers::{PeerCall, PeerReply};
 use crate::fault;
 use crate::limits::REQUEST_BYTES_MAX;
-use crate::state::format::{FORMAT, FOURTH};
+use crate::state::format::{FORMAT, Rule};
 use crate::state::{Command, Request};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,7 +67,8 @@ pub(super) async fn raise(core: Arc<Core>) {
     let mut are_roles_done = false;
     while ticks.tick(&core).await {
         let now = core.view().state.format();
-        if !are_roles_done && now >= FOURTH && core.leadership.borrow().ready {
+        if !are_roles_done && Rule::RoleExtension.applies_at(now) && core.leadership.borrow().ready
+        {
             are_roles_done = extend_roles(&core).await;
         }
         if now >= core.tuning().format || !core.leadership.borrow().ready {
@@ -86,7 +87,7 @@ pub(super) async fn raise(core: Arc<Core>) {
                 to = format,
                 "raised the cluster's format: all servers support it"
             );
-            are_roles_done = format >= FOURTH && extend_roles(&core).await;
+            are_roles_done = Rule::RoleExtension.applies_at(format) && extend_roles(&core).await;
         }
     }
 }

@@ -21,6 +21,7 @@ use super::handle::{CommittedReply, Consensus, ProposeError};
 use super::{backlog, formats};
 use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_IN_FLIGHT, REQUEST_PARTS_TIMEOUT_MS};
 use crate::model::time::Millis;
+use crate::state::format::Rule;
 use crate::state::{Command, Rejected, RejectedCode, Reply, Request, codec};
 
 /// How often a part without an answer is sent again; more than once does no harm.
@@ -103,7 +104,7 @@ impl Consensus {
     ) -> Result<CommittedReply, ProposeError> {
         let core = self.core();
         let length = request.len();
-        if core.view().state.format() < (Command::WholeRequest { id: 0, parts: 0 }).format() {
+        if !core.view().state.has(Rule::RequestsInParts) {
             return Err(ProposeError::Rejected(Rejected::new(
                 RejectedCode::Conflict,
                 formats::parts_unsupported(length),

@@ -13,6 +13,7 @@ use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Ve
 use crate::model::name::ProjectName;
 use crate::model::role::RoleRule;
 use crate::state::State;
+use crate::state::format::Rule;
 use crate::state::projects::Memberships;
 use crate::state::roles::GrantedRole;
 use crate::view::time::Time;
@@ -41,8 +42,8 @@ pub struct Caller {
     pub audit: AuditRecord,
     /// None unless its request is traced.
     pub trace: Option<RequestTrace>,
-    /// Whether the cluster has a format in which no custom role can have the newer permissions.
-    is_format_2: bool,
+    /// Whether the cluster has [`Rule::FinerPermissions`], without which no custom role can have them.
+    has_finer_permissions: bool,
     name: String,
 }
 
@@ -77,7 +78,7 @@ impl Caller {
             let memberships = state.projects().memberships(&token.name);
             caller.roles = memberships.filter(|_| token.holder.is_none()).cloned();
             caller.granted = state.roles().of(token);
-            caller.is_format_2 = state.format() < crate::state::format::THIRD;
+            caller.has_finer_permissions = state.has(Rule::FinerPermissions);
         }
         caller
     }
@@ -114,7 +115,7 @@ impl Caller {
             is_counted: false,
             audit: AuditRecord::default(),
             trace: None,
-            is_format_2: false,
+            has_finer_permissions: true,
             name,
         }
     }
@@ -276,7 +277,7 @@ impl Caller {
 
     /// Whether a role can have the permission in this cluster's format. Others are not needed to grant.
     pub fn can_be_given(&self, permission: Permission) -> bool {
-        !(self.is_format_2 && permission.needs_third_format())
+        self.has_finer_permissions || !permission.needs_third_format()
     }
 
     /// Refuses a caller without full permissions; `what` is why they are needed.

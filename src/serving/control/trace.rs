@@ -5,7 +5,7 @@ use crate::control::Context;
 use crate::model::time::Timestamp;
 use crate::model::trace::SpanContext;
 use crate::server::TraceSpan;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -33,7 +33,7 @@ impl CommitSpan {
     ) -> Self {
         let parent = trace.span;
         trace.has_proposed.store(true, Ordering::Relaxed);
-        request.trace = (format >= THIRD).then_some(parent);
+        request.trace = (Rule::Traces.applies_at(format)).then_some(parent);
         Self { parent, command: request.command.as_str(), start: context.consensus.state_time() }
     }
 

@@ -20,6 +20,7 @@ use crate::query::allocation::{AllocationEntry, RowBuilder};
 use crate::query::sentence::SummaryInput;
 use crate::query::unplaced::{placement_warnings, port_owner};
 use crate::query::{allocation, deployment, framework, image, incident, run};
+use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
     BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
@@ -616,7 +617,7 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
         let what = "has ports, but is a batch job, which runs until it exits";
         warnings.push(format!("job {} {what}; for a service, add replicas: 1", spec.id()));
     }
-    if spec.is_compose() && state.format() < crate::state::format::THIRD {
+    if spec.is_compose() && !state.has(Rule::PinnedImages) {
         let what = "new images under the same name, their checks, and restart under depends_on";
         warnings.push(format!("{what} have no effect until all servers are upgraded"));
     }

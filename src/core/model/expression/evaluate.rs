@@ -86,7 +86,7 @@ impl<'s> Evaluator<'s> {
 
     /// The aggregate value of a field over all items of a [`List`].
     fn summary(&self, of: &'s Term, key: &str) -> Option<Value> {
-        let may_be_list = !self.scope.is_format_2() && !matches!(of, Term::Name(_));
+        let may_be_list = !self.scope.is_legacy() && !matches!(of, Term::Name(_));
         match may_be_list.then(|| self.list(of))?? {
             (list, None) => list.summary(key),
             _ => None,
@@ -95,8 +95,10 @@ impl<'s> Evaluator<'s> {
 
     /// Converts a text to a number or boolean, if `other` is one.
     fn converted<'v>(&self, value: &'v Value, other: &Value) -> Cow<'v, Value> {
-        let converted = value.converted_for(other).filter(|_| !self.scope.is_format_2());
-        converted.map_or(Cow::Borrowed(value), Cow::Owned)
+        if self.scope.is_legacy() {
+            return Cow::Borrowed(value);
+        }
+        value.converted_for(other).map_or(Cow::Borrowed(value), Cow::Owned)
     }
 
     fn holds(&self, term: &'s Term) -> Result<bool, ExpressionError> {
@@ -256,7 +258,7 @@ impl<'s> Evaluator<'s> {
             }
             // In format 2, `list.key[i]` has a value only if all of `list.key` has one.
             (_, Ok(Value::Int(at)), Some((list, key)))
-                if key.is_none() || !self.scope.is_format_2() =>
+                if key.is_none() || !self.scope.is_legacy() =>
             {
                 let index = usize::try_from(*at).ok().filter(|index| *index < list.count());
                 let index = index.ok_or_else(|| missing(list.count(), *at))?;

@@ -23,8 +23,9 @@ pub trait Scope {
         None
     }
 
-    /// Whether results have to be those of format 2, so that all servers compute the same.
-    fn is_format_2(&self) -> bool {
+    /// Whether results have to be those of release 0.2.0, as they are until the state has
+    /// `Rule::RevisedExpressions`, so that all servers compute the same.
+    fn is_legacy(&self) -> bool {
         false
     }
 
@@ -76,8 +77,8 @@ impl Scope for MeteredScope<'_> {
         self.0.field(name, field)
     }
 
-    fn is_format_2(&self) -> bool {
-        self.0.is_format_2()
+    fn is_legacy(&self) -> bool {
+        self.0.is_legacy()
     }
 
     fn long_numbers(&self) -> LongNumbers {

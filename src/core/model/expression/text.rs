@@ -146,7 +146,7 @@ pub fn fill_text(text: &str, scope: &dyn Scope) -> Result<String, ExpressionErro
 pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError> {
     count_parsing(condition, scope);
     let value = self::condition(condition)?.evaluate(scope)?;
-    let converted = value.converted_for(&Value::Bool(true)).filter(|_| !scope.is_format_2());
+    let converted = if scope.is_legacy() { None } else { value.converted_for(&Value::Bool(true)) };
     match converted.unwrap_or(value) {
         Value::Bool(is) => Ok(is),
         other => Err(expression_error(format!("is {}, and neither true nor false", other.kind()))),

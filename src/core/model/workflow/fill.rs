@@ -41,7 +41,7 @@ impl TaskStep {
     /// the field.
     pub fn filled(&self, scope: &dyn Scope) -> Result<Arc<JobSpec>, String> {
         let mut spec = self.spec.clone();
-        if self.has_expression_in_dir() && !scope.is_format_2() {
+        if self.has_expression_in_dir() && !scope.is_legacy() {
             let tasks = Arc::make_mut(&mut spec).tasks.iter_mut();
             for dir in tasks.filter_map(|task| task.working_dir.as_mut()) {
                 *dir =
@@ -94,7 +94,7 @@ impl TaskStep {
     /// One has no value, or leads out of the working directory.
     pub fn filled_artifacts(&self, scope: &dyn Scope) -> Result<Vec<String>, String> {
         let fill = |path: &String| {
-            if !text::has_expression(path) || scope.is_format_2() {
+            if !text::has_expression(path) || scope.is_legacy() {
                 return Ok(path.clone());
             }
             let path =

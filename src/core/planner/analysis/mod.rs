@@ -14,7 +14,7 @@ use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::checks::{StepChange, StepDecision};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 
 /// The measurements of a running check.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ pub fn decide(
 ) -> Option<StepChange> {
     let (steps, job) = (deployment.judged_steps()?, state.job(&deployment.job)?);
     let is_paused = deployment.running_steps().is_none();
-    if is_paused && state.format() < FOURTH {
+    if is_paused && !state.has(Rule::PausedChecks) {
         return None;
     }
     let is_ready = matches!(mode(state, job, Some(deployment)), DeploymentMode::Beside(_))

@@ -15,7 +15,7 @@ use crate::model::name::JobId;
 use crate::model::quota::QuotaUsage;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::autoscale::{ScalingAction, ScalingChange};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::{Job, State};
 
 /// After a longer gap between decisions, stabilization starts again.
@@ -158,8 +158,8 @@ impl ServiceScaler {
             (false, _) => cause,
         };
         let inputs = readings.into_iter().map(|(_, reading)| reading).collect();
-        let is_shown = limit == Some(ScalingLimit::NoMeasurements) && state.format() >= FOURTH;
-        let gap = gap.filter(|_| is_shown).unwrap_or_default();
+        let is_shown = limit == Some(ScalingLimit::NoMeasurements) && state.has(Rule::ScalingGaps);
+        let gap = if is_shown { gap.unwrap_or_default() } else { Default::default() };
         ScalingDecision { from, to, cause, inputs, limit, gap }
     }
 }

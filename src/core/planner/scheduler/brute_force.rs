@@ -10,7 +10,7 @@ use super::{Fleet, rebalance};
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::job::{JobKind, JobSpec, PortSpec, Protocol, UpdateOrder};
 use crate::model::node::Node;
-use crate::state::{Command, State, format};
+use crate::state::{Command, State};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Kind {
@@ -122,7 +122,7 @@ proptest! {
         port in prop::option::weighted(0.3, 8080..8082_u16),
     ) {
         let mut world = World::new(&[1000, 1000, 1000]);
-        world.apply(Command::RaiseFormat { format: format::THIRD });
+        world.apply(Command::RaiseFormat { format: 3 });
         helds.iter().enumerate().for_each(|(at, held)| start(&mut world, &format!("h{at}"), held));
         world.submit(&with_port(service("new", 1, cpu * 100, priority), port));
         let state = world.state.clone();

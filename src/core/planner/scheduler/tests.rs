@@ -506,7 +506,7 @@ fn only_the_run_whose_parent_has_a_budget_avoids_an_old_agent() {
 
     let (mut world, mut spec) = (World::new(&[]), Node::example("old").spec);
     spec.attributes.insert(NodeSpec::OPTIONS.into(), String::new());
-    world.apply(Command::RaiseFormat { format: crate::state::format::THIRD });
+    world.apply(Command::RaiseFormat { format: 3 });
     world.apply(Command::RegisterNode { spec });
     let file = "{ job: inner, steps: { a: { run: x } } }\n---\n\
                 { job: outer, budget: { cost: 1 }, steps: { a: { job: inner } } }";

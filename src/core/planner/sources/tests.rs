@@ -11,7 +11,6 @@ use crate::model::source::{
     SourceCommit, SourceId, SourceSpec, SyncCause, SyncRecord, SyncRequest, SyncState,
 };
 use crate::model::time::{Millis, Timestamp};
-use crate::state::format::THIRD;
 use crate::state::sources::{ItemContent, ItemWrite, Source, SourceAction, SyncFence, SyncStep};
 use crate::state::{Command, Job, Rejected, Reply, Request, Stamp, State};
 
@@ -29,7 +28,7 @@ impl Fixture {
     fn new(prune: bool) -> Self {
         let id = SourceId::parse_relative(&Default::default(), "one").unwrap();
         let mut fixture = Self { state: State::default(), id, now: Timestamp(1) };
-        fixture.apply(Command::RaiseFormat { format: THIRD }).unwrap();
+        fixture.apply(Command::RaiseFormat { format: 3 }).unwrap();
         fixture.select("one", prune);
         fixture
     }

@@ -8,7 +8,7 @@ use crate::model::run::RunId;
 use crate::model::source::{ItemKey, OwnedItem, PipelineResult, SourceId};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::runs::Run;
 use crate::state::sources::{ItemContent, ItemWrite, Source, SyncStep, WriteAction};
 use crate::state::{JobOutcome, State};
@@ -154,7 +154,7 @@ pub fn wait_for_work(
     busy.sort();
     busy.dedup();
     busy.truncate(SYNC_WRITES_MAX);
-    if busy.is_empty() || state.format() < FOURTH {
+    if busy.is_empty() || !state.has(Rule::WaitingSyncs) {
         return WorkDecision::Continue(busy);
     }
     let Some(known) = source.waiting.as_ref().filter(|one| one.until <= now) else {

@@ -5,7 +5,6 @@ use crate::analysis::{CheckInputs, decide};
 use crate::jobfile::{self, Format};
 use crate::model::checks::{AttemptCounts, StepProgress};
 use crate::model::measured::Measured;
-use crate::state::format::{FOURTH, THIRD};
 
 fn read(text: &str) -> JobSpec {
     jobfile::read(text, Format::Yaml).unwrap().remove(0)
@@ -35,7 +34,7 @@ fn failures(errors: u64) -> AttemptCounts {
 
 /// Version 2 at the start of its check.
 fn in_check(checks: &str) -> Cluster {
-    in_check_at(THIRD, checks)
+    in_check_at(3, checks)
 }
 
 fn in_check_at(format: u32, checks: &str) -> Cluster {
@@ -222,7 +221,7 @@ fn the_job_of_a_check_has_to_exist_and_to_succeed_in_time() {
 
 #[test]
 fn canaries_grow_before_they_get_their_share() {
-    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    let mut cluster = in_check_at(4, "errors: 1%");
     after(&mut cluster, 600, &measured(0));
     assert_eq!((steps(&cluster).done, steps(&cluster).share()), (2, Some(50)));
     after(&mut cluster, 1, &measured(0));
@@ -231,7 +230,7 @@ fn canaries_grow_before_they_get_their_share() {
 
 #[test]
 fn a_check_that_has_paused_still_fails_but_never_passes_by_itself() {
-    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    let mut cluster = in_check_at(4, "errors: 1%");
     after(&mut cluster, 600, &counted(Default::default()));
     after(&mut cluster, 600, &measured(0));
     assert_stopped(&cluster, DeploymentStatus::Paused, "no request");
@@ -278,7 +277,7 @@ fn a_query_without_the_canaries_waits_and_then_pauses() {
 
 #[test]
 fn canaries_that_a_share_adds_are_not_waited_for_if_they_do_not_fit() {
-    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    let mut cluster = in_check_at(4, "errors: 1%");
     for node in cluster.state.clone().nodes() {
         cluster.apply(Command::SetEligibility { node: node.name.clone(), eligible: false });
     }
@@ -289,7 +288,7 @@ fn canaries_that_a_share_adds_are_not_waited_for_if_they_do_not_fit() {
 
 #[test]
 fn a_check_does_not_pass_while_a_canary_is_silent_or_after_it_was_not_ready() {
-    let mut cluster = in_check_at(FOURTH, "errors: 1%");
+    let mut cluster = in_check_at(4, "errors: 1%");
     after(&mut cluster, 600, &CheckInputs { has_suspect_canary: true, ..measured(0) });
     assert_eq!(steps(&cluster).done, 1);
     let canary = cluster.running("web").into_iter().find(|one| one.version == 2).unwrap().clone();

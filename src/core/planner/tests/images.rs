@@ -6,7 +6,6 @@ use crate::jobfile::{Format, read};
 use crate::model::image::{ImageChoice, ImageConfig, ImageRef};
 use crate::model::node::NodeSpec;
 use crate::planner::dependencies::{Blocker, blocked_by};
-use crate::state::format::THIRD;
 use crate::state::runs::RunChange;
 use crate::state::snapshot;
 
@@ -21,7 +20,7 @@ fn hash(digit: char) -> String {
 impl Cluster {
     fn with_images(digits: &str, pulled: bool) -> Self {
         let mut cluster = Self::new(digits.len() as u32);
-        cluster.apply(Command::RaiseFormat { format: THIRD });
+        cluster.apply(Command::RaiseFormat { format: 3 });
         for node in cluster.state.clone().nodes() {
             let mut spec = node.spec.clone();
             spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());

@@ -2,11 +2,10 @@
 
 use super::*;
 use crate::model::allocation::ReportKind;
-use crate::state::format::FOURTH;
 
 fn with_nodes(nodes: u32) -> Cluster {
     let mut cluster = Cluster::new(nodes);
-    cluster.apply(Command::RaiseFormat { format: FOURTH });
+    cluster.apply(Command::RaiseFormat { format: 4 });
     cluster
 }
 

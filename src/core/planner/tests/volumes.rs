@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use super::scheduler::explain_replica;
 use super::*;
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::state::format::{FOURTH, THIRD};
 use crate::state::marathon::MarathonChange;
 use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
 
@@ -59,7 +58,7 @@ impl Site {
 
     /// With `db` running on n0.
     fn with_db() -> Self {
-        let mut site = Self::new(FOURTH);
+        let mut site = Self::new(4);
         assert_eq!(site.run(db("n0")), ["n0"]);
         site
     }
@@ -143,9 +142,8 @@ impl Site {
         for _ in 0..2 {
             self.work();
             let state = self.cluster.state.clone();
-            let ready = state
-                .nodes()
-                .filter(|node| node.state == NodeState::Ready && state.format() >= FOURTH);
+            let ready =
+                state.nodes().filter(|node| node.state == NodeState::Ready && state.format() >= 4);
             ready.for_each(|node| self.list(&node.name));
         }
         self.work();
@@ -305,7 +303,7 @@ fn a_disk_is_recognized_on_another_node() {
 
 #[test]
 fn a_cache_that_becomes_data_is_kept_from_then_on() {
-    let mut site = Site::new(FOURTH);
+    let mut site = Site::new(4);
     site.run(near("n0", "db", "disposable: true", "replicas: 1"));
     let before = site.cluster.running("db")[0].id;
     site.run(db("n1"));
@@ -363,7 +361,7 @@ fn a_snapshot_does_not_send_a_job_back_to_an_older_copy() {
     assert_eq!(site.nodes("db"), ["n1"]);
 
     // A new cluster only has the listings of the nodes.
-    let mut new = Site { disks: site.disks.clone(), ..Site::new(FOURTH) };
+    let mut new = Site { disks: site.disks.clone(), ..Site::new(4) };
     new.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     new.restore(&snapshot);
     new.list(&on("n0").node);
@@ -376,7 +374,7 @@ fn a_snapshot_does_not_send_a_job_back_to_an_older_copy() {
 
 #[test]
 fn each_replica_stays_with_its_copy_and_unused_ones_are_taken_first() {
-    let mut site = Site::new(FOURTH);
+    let mut site = Site::new(4);
     let replicas = |name: &str, count: u32, node: &str| {
         near(node, name, "per_replica: true", &format!("replicas: {count}"))
     };
@@ -407,7 +405,7 @@ fn each_replica_stays_with_its_copy_and_unused_ones_are_taken_first() {
 
 #[test]
 fn caches_and_system_jobs_bind_nothing_unless_another_job_disagrees() {
-    let mut site = Site::new(FOURTH);
+    let mut site = Site::new(4);
     assert_eq!(site.run(with_data("logs", "", "per: node")).len(), 3);
     let cache = |node| near(node, "cache", "disposable: true", "replicas: 1");
     assert_eq!(site.run(cache("n0")), ["n0"]);
@@ -423,10 +421,10 @@ fn caches_and_system_jobs_bind_nothing_unless_another_job_disagrees() {
 
 #[test]
 fn the_upgrade_moves_nothing_and_finds_the_volumes_of_purged_jobs() {
-    let mut site = Site::new(THIRD);
+    let mut site = Site::new(3);
     site.run(db("n0"));
     let before = site.cluster.running("db")[0].id;
-    site.cluster.apply(Command::RaiseFormat { format: FOURTH });
+    site.cluster.apply(Command::RaiseFormat { format: 4 });
     site.settle();
     assert_eq!(site.cluster.running("db")[0].id, before);
     site.reinstall("n0");
@@ -438,9 +436,9 @@ fn the_upgrade_moves_nothing_and_finds_the_volumes_of_purged_jobs() {
         (&["n0", "n2"], db("n1"), None),
         (&["n0", "n2"], near("n1", "db", "", ""), Some("n1")),
     ] {
-        let mut site = Site::new(THIRD);
+        let mut site = Site::new(3);
         nodes.iter().for_each(|node| site.make(&on(node)));
-        site.cluster.apply(Command::RaiseFormat { format: FOURTH });
+        site.cluster.apply(Command::RaiseFormat { format: 4 });
         site.cluster.submit(spec);
         site.work();
         site.assert_waits("db", &["to list its volumes"]);
@@ -452,10 +450,10 @@ fn the_upgrade_moves_nothing_and_finds_the_volumes_of_purged_jobs() {
 #[test]
 fn a_backup_does_not_stay_on_a_copy_that_its_database_does_not_write() {
     let backup = |node| near(node, "backup", "", "");
-    let mut site = Site::new(THIRD);
+    let mut site = Site::new(3);
     site.run(db("n0"));
     assert_eq!(site.run(backup("n2")), ["n2"]);
-    site.cluster.apply(Command::RaiseFormat { format: FOURTH });
+    site.cluster.apply(Command::RaiseFormat { format: 4 });
     site.settle();
     site.purge("backup");
     site.run(backup("n2"));
@@ -485,19 +483,19 @@ fn a_job_does_not_return_to_its_copy_after_a_move_under_another_name() {
 #[test]
 fn what_the_upgrade_has_found_stays_bound() {
     // A second copy is restored.
-    let mut site = Site::new(THIRD);
+    let mut site = Site::new(3);
     site.run(near("n0", "nightly", "", ""));
-    site.cluster.apply(Command::RaiseFormat { format: FOURTH });
+    site.cluster.apply(Command::RaiseFormat { format: 4 });
     site.settle();
     site.restore_copy("n1");
     site.purge("nightly");
     assert_eq!(site.run(near("n2", "nightly", "", "")), ["n0"]);
 
     // Its node is down meanwhile, and is then removed and installed again.
-    let mut site = Site::new(THIRD);
+    let mut site = Site::new(3);
     site.run(db("n0"));
     site.lose("n0");
-    site.cluster.apply(Command::RaiseFormat { format: FOURTH });
+    site.cluster.apply(Command::RaiseFormat { format: 4 });
     site.cluster.apply(Command::RemoveNode { node: on("n0").node });
     site.reinstall("n0");
     site.settle();
@@ -506,7 +504,7 @@ fn what_the_upgrade_has_found_stays_bound() {
 
 #[test]
 fn replicas_that_share_a_copy_get_their_own_with_per_replica() {
-    let mut site = Site::new(FOURTH);
+    let mut site = Site::new(4);
     let on_one = "replicas: 2, placement: { require: ['node.name == n0'] }";
     site.run(with_data("queue", "", on_one));
     assert_eq!(site.disks.len(), 1);
@@ -519,11 +517,11 @@ fn replicas_that_share_a_copy_get_their_own_with_per_replica() {
 
 #[test]
 fn a_wipe_gives_an_app_from_before_the_upgrade_a_new_copy() {
-    let mut site = Site::new(THIRD);
+    let mut site = Site::new(3);
     let app =
         "replicas: 1, legacy_environment: marathon, placement: { require: ['node.name == n0'] }";
     site.run(with_data("app", "", app));
-    site.cluster.apply(Command::RaiseFormat { format: FOURTH });
+    site.cluster.apply(Command::RaiseFormat { format: 4 });
     site.settle();
     let allocs = vec![site.cluster.running("app")[0].id];
     site.cluster.apply(MarathonChange::Kill { allocs, wipe: true }.into());
@@ -533,7 +531,7 @@ fn a_wipe_gives_an_app_from_before_the_upgrade_a_new_copy() {
 
 #[test]
 fn a_cache_that_is_placed_beside_a_database_does_not_make_its_copy_disposable() {
-    let mut site = Site::new(FOURTH);
+    let mut site = Site::new(4);
     site.cluster.submit(db("n0"));
     site.cluster.step(|_| AllocStatus::Pending);
     assert_eq!(site.run(near("n0", "cache", "disposable: true", "replicas: 1")), ["n0"]);

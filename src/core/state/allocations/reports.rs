@@ -7,6 +7,7 @@ use crate::limits::{
 use crate::model::allocation::{AllocReport, AllocStatus, Desired, TaskState};
 use crate::model::name::NodeName;
 use crate::model::reason::Reason;
+use crate::state::format::Rule;
 use crate::state::{AllocChange, ApplyContext, Rejected, RejectedCode, Reply, cost};
 
 impl ApplyContext<'_> {
@@ -95,7 +96,9 @@ impl ApplyContext<'_> {
         let Some(change) = change else { return };
         let (id, job) = (alloc.id, alloc.job.clone());
         let message = match alloc.desired {
-            Desired::Stop(why) if change == AllocChange::Health && !self.state.is_format_2() => {
+            Desired::Stop(why)
+                if change == AllocChange::Health && self.state.has(Rule::ReasonValues) =>
+            {
                 Reason::Stopping { cause: Box::new(why.into()) }
             }
             _ => (*alloc.message).clone(),

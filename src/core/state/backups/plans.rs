@@ -14,7 +14,7 @@ use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, ProjectName};
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::work;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::projects::format_list;
 use crate::state::table::{Change, Table};
 use crate::state::volumes::CopyId;
@@ -76,7 +76,7 @@ impl Change for BackupChange {
     }
 
     fn format(&self) -> u32 {
-        FOURTH
+        Rule::VolumeBackups.format()
     }
 
     fn base_work(&self, state: &State) -> u64 {

@@ -12,7 +12,7 @@ use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod};
 use crate::state::State;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::runs::Run;
 
 /// The threshold that stands for a limit that has stopped a step.
@@ -201,7 +201,7 @@ impl State {
         let name = &run.workflow.steps[usize::from(step)].name;
         let recent = self.budgets.recent.get(&id.job).and_then(|steps| steps.get(name));
         recent.into_iter().flatten().for_each(|spent| estimate.raise_to(spent));
-        if self.format() >= FOURTH && !estimate.is_empty() {
+        if self.has(Rule::BoundedEstimates) && !estimate.is_empty() {
             self.cap_learned(&mut estimate, id, step);
         }
         if let Some(own) = run.workflow.budgets.as_ref().and_then(|all| all.estimates.get(name)) {

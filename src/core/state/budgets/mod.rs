@@ -15,7 +15,7 @@ pub(crate) use self::accounts::Shortfall;
 pub use self::accounts::{Account, AccountId, EXHAUSTED};
 pub(crate) use self::table::CellId;
 pub use self::table::{BudgetTable, Hold, Meter};
-use super::format::THIRD;
+use super::format::Rule;
 use super::table::Change;
 use super::{ApplyContext, Command, Rejected, Reply, State, cost};
 use crate::model::name::{AllocId, ProjectName};
@@ -65,7 +65,7 @@ impl Change for BudgetChange {
     }
 
     fn format(&self) -> u32 {
-        THIRD
+        Rule::Budgets.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {

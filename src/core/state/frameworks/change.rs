@@ -14,7 +14,7 @@ use crate::model::framework::{Disconnection, Framework, FrameworkInfo};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::time::Millis;
-use crate::state::format::{FOURTH, THIRD};
+use crate::state::format::Rule;
 use crate::state::projects::SpecOrigin;
 use crate::state::table::Change;
 use crate::state::{
@@ -54,10 +54,10 @@ impl Change for FrameworkChange {
     fn format(&self) -> u32 {
         match self {
             Self::Launch { tasks, .. } if tasks.iter().any(|task| task.spec.needs_format_4()) => {
-                FOURTH
+                Rule::JobKeysOfFormat4.format()
             }
-            Self::Update { .. } => FOURTH,
-            _ => THIRD,
+            Self::Update { .. } => Rule::FrameworkUpdates.format(),
+            _ => Rule::Frameworks.format(),
         }
     }
 

@@ -9,6 +9,7 @@ use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{NodeName, TaskName};
 use crate::model::run::RunId;
 use crate::model::small_map::SmallMap;
+use crate::state::format::Rule;
 use crate::state::{ApplyContext, Job, State, cost};
 
 impl State {
@@ -36,8 +37,11 @@ impl State {
         node: &NodeName,
         job: Option<&Job>,
     ) -> SmallMap<TaskName, ImageChoice> {
+        if !self.has(Rule::PinnedImages) {
+            return SmallMap::default();
+        }
         let choice = |task: &TaskSpec| {
-            let image = task.image().filter(|_| !self.is_format_2())?;
+            let image = task.image()?;
             let previous = job.and_then(|job| job.last_pin(image.0));
             Some((task.name.clone(), pins.choice(image, node, previous)))
         };

@@ -11,7 +11,7 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::work::{self, MILLISECOND};
-use crate::state::format::{FOURTH, SECOND, THIRD};
+use crate::state::format::Rule;
 use crate::state::projects::SpecOrigin;
 use crate::state::table::Change;
 use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, Reply, State, cost};
@@ -26,14 +26,14 @@ impl Change for MarathonChange {
     }
 
     fn format(&self) -> u32 {
-        let Self::Deploy(deploy) = self else { return SECOND };
+        let Self::Deploy(deploy) = self else { return Rule::MarathonApi.format() };
         let specs = || deploy.writes.iter().filter_map(|write| Some(&write.after.as_ref()?.spec));
         if specs().any(|spec| spec.needs_format_4()) {
-            FOURTH
+            Rule::JobKeysOfFormat4.format()
         } else if specs().any(|spec| spec.needs_format_3()) {
-            THIRD
+            Rule::JobKeysOfFormat3.format()
         } else {
-            SECOND
+            Rule::MarathonApi.format()
         }
     }
 
@@ -85,7 +85,7 @@ impl ApplyContext<'_> {
 
     fn apply_write(&mut self, write: &JobWrite) -> Result<(), Rejected> {
         // The request is atomic, so that it can't be spread over several entries.
-        if self.state.is_bounded() && self.work.used() > MARATHON_WORK_MS * MILLISECOND {
+        if self.state.has(Rule::BoundedWork) && self.work.used() > MARATHON_WORK_MS * MILLISECOND {
             return Err(self.beyond_bound(format!(
                 "the request would hold up all others for more than {MARATHON_WORK_MS} ms; change \
                  fewer apps at once"

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::queue::{DeliveryResult, DeliveryStatus, ReceiverQueue};
 use super::table::{NODE_LOST, node_of};
 use crate::cluster_limits::ClusterLimit;
-use crate::format::{FOURTH, THIRD};
+use crate::format::Rule;
 use crate::limits::{PROJECT_RECEIVERS_MAX, PROJECT_SILENCES_MAX, RECEIVERS_MAX, SILENCES_MAX};
 use crate::model::alert::{Alert, AlertId};
 use crate::model::certificate::RawBytes;
@@ -47,16 +47,18 @@ impl Change for NotificationChange {
     }
 
     fn format(&self) -> u32 {
-        let is_new = match self {
-            Self::PutReceiver(one) => {
-                one.kind == ReceiverKind::PagerDuty || !one.filters.is_empty()
+        let rule = match self {
+            Self::PutReceiver(one) if one.kind == ReceiverKind::PagerDuty => Rule::ReceiverOptions,
+            Self::PutReceiver(one) if !one.filters.is_empty() => Rule::NotificationFilters,
+            Self::PutSilence(one, _)
+                if one.alert.is_empty() || !one.filters.is_empty() || one.starts_at.is_some() =>
+            {
+                Rule::NotificationFilters
             }
-            Self::PutSilence(one, _) => {
-                one.alert.is_empty() || !one.filters.is_empty() || one.starts_at.is_some()
-            }
-            other => matches!(other, Self::RecordPartial(..)),
+            Self::RecordPartial(..) => Rule::PartialDeliveries,
+            _ => Rule::Notifications,
         };
-        if is_new { FOURTH } else { THIRD }
+        rule.format()
     }
 
     fn base_work(&self, state: &State) -> u64 {
@@ -136,7 +138,7 @@ impl ApplyContext<'_> {
             let Some(queue) = queue.filter(|one| one.alerts.contains_key(&alert.id)) else {
                 continue;
             };
-            self.work.add(if self.state.format() >= FOURTH { scan } else { 0 });
+            self.work.add(if self.state.has(Rule::InhibitionByReceiver) { scan } else { 0 });
             let is_dropped = self.state.drops_resolution(queue, alert, now);
             let projects = self.state.sharing_projects();
             if let Some(queue) = self.state.notifications.queue_mut(&receiver.id) {
@@ -231,7 +233,7 @@ impl ApplyContext<'_> {
         let replaced = same.map(|place| kept.remove(place).id);
         let own = kept.iter().filter(|one| one.project == silence.project).count();
         check_count("silences", own, PROJECT_SILENCES_MAX)?;
-        if replaced.is_none() || self.state.format() < FOURTH {
+        if replaced.is_none() || !self.state.has(Rule::LimitShares) {
             check_count("silences of all projects", kept.len(), SILENCES_MAX).or_else(|full| {
                 self.check_share(ClusterLimit::Silences, silence.project.as_ref(), full)
             })?;

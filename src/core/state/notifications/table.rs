@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::queue::{DeliveryResult, DeliveryStatus, QueuedAlert, ReceiverQueue};
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::limits::INHIBITION_GRACE_MS;
 use crate::model::access::KeyId;
 use crate::model::alert::{
@@ -283,7 +283,7 @@ impl State {
         alert: &Alert,
         now: Timestamp,
     ) -> bool {
-        if self.format() >= FOURTH {
+        if self.has(Rule::InhibitionByReceiver) {
             return self.is_suppressed(queue, alert, now);
         }
         let is_exempt = queue.receiver.id.project.is_some() && alert.name() == JOB_DOWN;

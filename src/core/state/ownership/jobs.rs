@@ -15,7 +15,7 @@ use crate::model::privileges::{
 use crate::model::quota::{Measure, Quota};
 use crate::model::work::{self, WorkMeter};
 use crate::state::apply::ApplyContext;
-use crate::state::format::{FOURTH, THIRD};
+use crate::state::format::Rule;
 use crate::state::projects::SpecOrigin;
 use crate::state::{Job, Rejected, RejectedCode, State, cost};
 
@@ -119,7 +119,7 @@ impl State {
         let isolated = self.projects.get(&spec.project).is_some_and(|one| one.settings.isolate);
         let mut names = names(spec, isolated);
         names.retain(|name, _| !name.is_reserved_by_engine());
-        if self.format() >= FOURTH {
+        if self.has(Rule::SharedAuthJobs) {
             names.extend(auth_jobs(spec).map(|name| (name, false)));
         }
         names
@@ -250,7 +250,7 @@ impl ApplyContext<'_> {
     /// project of its oldest job, active jobs first.
     pub(crate) fn begin_separation(&mut self) {
         let state = &mut *self.state;
-        let is_possible = state.format() >= THIRD && state.access.signer().is_some();
+        let is_possible = state.has(Rule::NameOwners) && state.access.signer().is_some();
         if std::mem::replace(&mut state.ownership.active, is_possible) || !is_possible {
             return;
         }
@@ -293,7 +293,7 @@ impl ApplyContext<'_> {
 
     /// Calls [`Self::keep_auth_jobs`] for all jobs.
     pub(crate) fn keep_all_auth_jobs(&mut self, accepted_in: u32) {
-        if accepted_in < FOURTH && self.state.format() >= FOURTH {
+        if !Rule::SharedAuthJobs.applies_at(accepted_in) && self.state.has(Rule::SharedAuthJobs) {
             for (id, job) in &self.state.jobs.clone() {
                 self.work.add(cost::SCAN);
                 self.keep_auth_jobs(id, job, accepted_in);
@@ -304,11 +304,12 @@ impl ApplyContext<'_> {
     /// Makes exceptions of the other projects' jobs that `accepted` calls for `auth.forward`, if it
     /// was accepted in a format that needed no share for that.
     pub(crate) fn keep_auth_jobs(&mut self, id: &JobId, accepted: &Job, accepted_in: u32) {
-        let applies = accepted_in < FOURTH && self.state.format() >= FOURTH;
-        let Some(job) = self.state.jobs.get(id).filter(|_| applies && self.state.ownership.active)
-        else {
+        let applies =
+            !Rule::SharedAuthJobs.applies_at(accepted_in) && self.state.has(Rule::SharedAuthJobs);
+        if !applies || !self.state.ownership.active {
             return;
-        };
+        }
+        let Some(job) = self.state.jobs.get(id) else { return };
         let names: Vec<_> = accepted.specs_in_use().flat_map(|spec| auth_jobs(spec)).collect();
         if !names.is_empty() {
             self.work.add(cost::JOB);

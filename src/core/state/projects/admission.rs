@@ -20,7 +20,7 @@ use crate::model::volume::FURTHER_COPY;
 use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::{Step, Trigger, TriggerEvent};
 use crate::state::apply::ApplyContext;
-use crate::state::format::SECOND;
+use crate::state::format::Rule;
 use crate::state::variables::reads_too_much;
 use crate::state::{Rejected, RejectedCode, State, cost};
 
@@ -100,7 +100,7 @@ impl State {
         origin: SpecOrigin,
         meter: &WorkMeter,
     ) -> Result<Arc<JobSpec>, Rejected> {
-        if self.format() < SECOND {
+        if !self.has(Rule::Projects) {
             return Ok(spec.clone());
         }
         self.check_writable(&spec.project)?;
@@ -115,7 +115,7 @@ impl State {
             return Err(Rejected::new(RejectedCode::Invalid, message));
         }
         if let Some(name) = spec.named_volumes().find(|name| name.starts_with(FURTHER_COPY))
-            && self.format() >= crate::state::format::FOURTH
+            && self.has(Rule::VolumeRecords)
         {
             let message =
                 format!("job {}: volume {name} is the copy of a replica; rename it", spec.id());
@@ -178,7 +178,7 @@ impl State {
     /// A project's quota and defaults count by reservations, so that Compose services have those of
     /// job files there.
     fn fill_compose_defaults(&self, spec: &mut Arc<JobSpec>) {
-        if self.is_format_2() || !spec.all_tasks().any(|task| task.is_compose()) {
+        if !self.has(Rule::ComposeReservations) || !spec.all_tasks().any(|task| task.is_compose()) {
             return;
         }
         let settings = self.projects.get(&spec.project).map(|project| &project.settings);
@@ -239,7 +239,9 @@ impl State {
             step.needs.is_empty() && step.when.is_none() && !workflow.triggers.iter().any(writes)
         };
         let mut missing = self.variables.missing_in(&id, workflow, meter);
-        match missing.find(|(step, task, _)| !self.is_format_2() && is_certain(step, task)) {
+        match missing
+            .find(|(step, task, _)| self.has(Rule::CheckedStepVariables) && is_certain(step, task))
+        {
             Some((.., why)) => Err(refused(why)),
             None => Ok(spec.clone()),
         }

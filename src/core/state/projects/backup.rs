@@ -10,6 +10,7 @@ use crate::model::project::{Project, ProjectSettings, ProjectState};
 use crate::model::variable::Layer;
 use crate::state::apply::ApplyContext;
 use crate::state::event::ProjectEvent;
+use crate::state::format::Rule;
 use crate::state::{Job, Rejected, RejectedCode, State};
 
 impl State {
@@ -27,7 +28,7 @@ impl State {
         let jobs = self.jobs_of(name).filter(|(id, _)| self.frameworks.of_job(id).is_none());
         for (id, job) in jobs.filter(|(_, job)| !job.purged) {
             part.put_job(id.clone(), Arc::new(Job { deployments: Vec::new(), ..(**job).clone() }));
-            if !self.is_format_2() {
+            if self.has(Rule::WorkflowsInProjectSnapshots) {
                 part.runs.save_job(id, &self.runs);
             }
         }

@@ -17,6 +17,7 @@ use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::bulk::JobAction;
 use crate::state::event::ProjectEvent;
+use crate::state::format::Rule;
 use crate::state::{Command, Event, Job, Rejected, RejectedCode, Reply, State, cost};
 
 /// Maximum number of things of one kind in a message.
@@ -189,7 +190,7 @@ impl ApplyContext<'_> {
     pub(crate) fn check_patterns(&self, field: &str, rules: &[Constraint]) -> Result<(), Rejected> {
         let count = rules.iter().filter(|rule| rule.has_pattern()).count();
         self.work.add_each(count, REQUEST_WORK_MAX / APPLIED_PATTERNS_MAX as u64);
-        if self.state.is_bounded() && count > APPLIED_PATTERNS_MAX {
+        if self.state.has(Rule::BoundedWork) && count > APPLIED_PATTERNS_MAX {
             return Err(self.beyond_bound(format!(
                 "{field} has {count} regular expressions; the maximum is {APPLIED_PATTERNS_MAX} here: \
                  join some with |, or use in or =="
@@ -376,7 +377,7 @@ impl ApplyContext<'_> {
         if state == Some(ProjectState::Deleting)
             && self.state.jobs_of(name).next().is_none()
             && !self.state.alerts().has_active_in(name)
-            && (!self.state.is_bounded() || variables().next().is_none())
+            && (!self.state.has(Rule::BoundedWork) || variables().next().is_none())
         {
             self.release_names(name);
             self.emit_project_event(name, ProjectEvent::Deleted, "");

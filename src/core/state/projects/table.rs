@@ -15,7 +15,7 @@ use crate::model::quota::QuotaUsage;
 use crate::model::resources::Resources;
 use crate::model::share::SharedLimit;
 use crate::model::time::Timestamp;
-use crate::state::format::SECOND;
+use crate::state::format::Rule;
 use crate::state::{Job, State};
 
 /// The user ID of the first isolated project. Distributions and container engines assign none from
@@ -209,7 +209,7 @@ impl State {
     /// Creates a project that is referred to for the first time. Servers of the first release have
     /// no projects.
     pub(crate) fn ensure_project(&mut self, name: &ProjectName, at: Timestamp) {
-        if self.format() >= SECOND && self.projects.get(name).is_none() {
+        if self.has(Rule::Projects) && self.projects.get(name).is_none() {
             self.put_project(Project::new(name.clone(), at));
         }
     }

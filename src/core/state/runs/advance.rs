@@ -27,7 +27,7 @@ use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::cost;
 use crate::state::event::{Event, RunEvent};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 
 /// Whether a step can start.
 enum StepReadiness {
@@ -55,7 +55,7 @@ impl ApplyContext<'_> {
     /// A reason as it is stored: truncated, since it may contain a whole value.
     pub(super) fn truncate_reason(&self, why: &Reason) -> Reason {
         let why = self.state.stored_reason(why.clone());
-        if self.state.is_bounded() { why.truncated(MESSAGE_BYTES_MAX) } else { why }
+        if self.state.has(Rule::BoundedRuns) { why.truncated(MESSAGE_BYTES_MAX) } else { why }
     }
 
     pub(super) fn add_ledger_entry(
@@ -92,7 +92,7 @@ impl ApplyContext<'_> {
         if run.status != RunStatus::Running {
             return;
         }
-        if !self.state.is_format_2() {
+        if self.state.has(Rule::StrictConcurrencyGroups) {
             self.update_groups(run);
         }
         let workflow = run.workflow.clone();
@@ -150,7 +150,7 @@ impl ApplyContext<'_> {
             });
             match holds? {
                 // Its matrix may read what only exists if the condition holds.
-                false if !scope.is_format_2() => Ok::<_, Reason>((false, Default::default())),
+                false if !scope.is_legacy() => Ok::<_, Reason>((false, Default::default())),
                 holds => Ok((holds, axes(step, scope)?)),
             }
         });
@@ -180,7 +180,7 @@ impl ApplyContext<'_> {
         if total == 0 {
             return self.end_step(run, index, StepStatus::Succeeded, &Reason::MatrixEmpty);
         }
-        if self.state.is_bounded() && total as usize > LARGE_RUN_CELLS {
+        if self.state.has(Rule::BoundedRuns) && total as usize > LARGE_RUN_CELLS {
             // Other steps start first: a run that exceeds a bound then fails without many cells.
             return self.follow_ups.push_front(FollowUp::Advance(run.id.clone()).into());
         }
@@ -235,13 +235,16 @@ impl ApplyContext<'_> {
             self.work.add(2 * cost::ROW);
             let name = |scope: &dyn Scope| text::fill_text(&group.group, scope);
             match self.in_scope(run, Some((index, cell)), name) {
-                Ok(name) if self.state.is_bounded() && name.len() > CONCURRENCY_GROUP_BYTES_MAX => {
+                Ok(name)
+                    if self.state.has(Rule::BoundedRuns)
+                        && name.len() > CONCURRENCY_GROUP_BYTES_MAX =>
+                {
                     self.exceeded.set(true);
                     let got = name.len();
                     Err(format!("has {got} bytes; the maximum is {CONCURRENCY_GROUP_BYTES_MAX}"))
                 }
                 // Each cell keeps its own copy.
-                Err(error) if self.state.is_bounded() => {
+                Err(error) if self.state.has(Rule::BoundedRuns) => {
                     Err(truncate(&error.0, CONCURRENCY_GROUP_BYTES_MAX))
                 }
                 name => name.map_err(|error| error.0),
@@ -406,7 +409,7 @@ impl ApplyContext<'_> {
         self.report_run(run);
         self.count_for_backfill(&run.id, status);
         self.defer(FollowUp::NextRun(run.id.job.clone()));
-        let number = Some(run.id.number).filter(|_| self.state.is_bounded());
+        let number = if self.state.has(Rule::BoundedWork) { Some(run.id.number) } else { None };
         self.defer(FollowUp::Ended(run.id.job.clone(), number));
         // Otherwise the failures of runs that start each other would never end.
         if let Some((source, mut details)) =
@@ -421,8 +424,9 @@ impl ApplyContext<'_> {
 
     /// Expires the oldest runs beyond the limits, after the end of a run of this job.
     pub(super) fn expire_old_runs(&mut self, job: &JobId) {
-        let is_bounded = self.state.is_bounded();
-        let failed_max = if self.state.format() >= FOURTH { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
+        let is_bounded = self.state.has(Rule::BoundedRuns);
+        let failed_max =
+            if self.state.has(Rule::OlderFailedRuns) { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
         loop {
             self.work.add_each(self.state.runs.old_runs(job).min(failed_max), cost::LOOKUP);
             let Some(id) = self.state.runs.expired(job, is_bounded, failed_max) else { return };
@@ -533,7 +537,7 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
     for (name, axis) in &step.matrix {
         let invalid = |error: &dyn Display| invalid_expression(&format!("matrix.{name}"), error);
         let values = match axis {
-            MatrixAxis::Values(values) if scope.is_format_2() => values.clone(),
+            MatrixAxis::Values(values) if scope.is_legacy() => values.clone(),
             MatrixAxis::Values(values) => {
                 let values = values.iter().map(|value| text::fill_value(value, scope));
                 values.collect::<Result<_, _>>().map_err(|error| invalid(&error))?

@@ -23,7 +23,7 @@ use crate::model::time::Millis;
 use crate::model::work;
 use crate::model::workflow::{Step, StepAction, StepFailure, TaskStep};
 use crate::state::apply::ApplyContext;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::images::ImagePins;
 use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
@@ -80,7 +80,7 @@ impl ApplyContext<'_> {
         }
         self.count_placement(&row.job, &task.spec, &row.node);
         let home = self.state.data_node(&row.job, &task.spec, row.index).ok()?;
-        if home.is_some_and(|home| *home != row.node) && self.state.format() >= FOURTH {
+        if home.is_some_and(|home| *home != row.node) && self.state.has(Rule::VolumeRecords) {
             return None;
         }
         let (reserved, reserved_ports, ports) =
@@ -289,8 +289,7 @@ impl ApplyContext<'_> {
         }
         let Some(mut run) = self.load_run(&id) else { return };
         self.work.add(work::of(&alloc.tasks));
-        let is_format_2 = self.state.is_format_2();
-        if !is_format_2
+        if self.state.has(Rule::FailedArtifacts)
             && alloc.grant.attempt.as_ref().is_some_and(|attempt| !attempt.artifacts.is_empty())
             && alloc
                 .tasks
@@ -299,9 +298,13 @@ impl ApplyContext<'_> {
         {
             self.change_cell(&mut run, step, cell, |cell| cell.artifacts_of = Some(alloc.id));
         }
-        match outcome(alloc, of_step, is_format_2, self.state.long_numbers()) {
+        match outcome(self.state, alloc, of_step) {
             Ok(outputs) => {
-                let remark = undeclared_output(alloc, &outputs).filter(|_| !is_format_2);
+                let remark = if self.state.has(Rule::UndeclaredOutputs) {
+                    undeclared_output(alloc, &outputs)
+                } else {
+                    None
+                };
                 self.change_cell(&mut run, step, cell, |cell| cell.outputs = outputs);
                 self.keep_result(&mut run, (step, cell), alloc);
                 self.end_cell(
@@ -394,7 +397,8 @@ impl ApplyContext<'_> {
             return;
         }
         let counted = |_: &&Arc<Allocation>| self.work.add(cost::LOOKUP);
-        let failed_max = if self.state.format() >= FOURTH { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
+        let failed_max =
+            if self.state.has(Rule::OlderFailedRuns) { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
         let (mut first, mut oldest) = (None, None);
         let ended = self.state.allocs_of(job).inspect(counted).filter(|alloc| alloc.ended());
         for alloc in ended.take(failed_max + 1) {
@@ -412,15 +416,15 @@ impl ApplyContext<'_> {
 
 /// The outputs of an attempt that has ended, or why it failed.
 fn outcome(
+    state: &State,
     alloc: &Allocation,
     step: &Step,
-    is_format_2: bool,
-    numbers: LongNumbers,
 ) -> Result<BTreeMap<String, Value>, (StepFailure, Reason)> {
     let StepAction::Task(task) = &step.action else { return Ok(BTreeMap::new()) };
-    let is_late = alloc.desired == Desired::Stop(StopReason::TimedOut) && !is_format_2;
+    let is_late =
+        alloc.desired == Desired::Stop(StopReason::TimedOut) && state.has(Rule::StrictTimeouts);
     if alloc.status == AllocStatus::Complete && !is_late {
-        return outputs(alloc, task, numbers).map_err(|why| (StepFailure::Exit, why));
+        return outputs(alloc, task, state.long_numbers()).map_err(|why| (StepFailure::Exit, why));
     }
     let any = |is: fn(&TaskState) -> bool| alloc.tasks.values().any(is);
     let cause = match alloc.notes.last() {

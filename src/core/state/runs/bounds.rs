@@ -12,6 +12,7 @@ use crate::model::run::RunId;
 use crate::model::workflow::{Step, StepAction};
 use crate::state::apply::ApplyContext;
 use crate::state::cost;
+use crate::state::format::Rule;
 
 /// The number of matrix values that take as much memory as a cell.
 const VALUES_PER_CELL: usize = 10;
@@ -62,7 +63,7 @@ impl ApplyContext<'_> {
     /// Why a run can't have an additional matrix of `cells` cells.
     pub(super) fn too_many_cells(&self, run: &Run, cells: usize) -> Option<Reason> {
         let all = run.matrix_cells + cells;
-        if self.state.is_bounded() && all > RUN_CELLS_MAX {
+        if self.state.has(Rule::BoundedRuns) && all > RUN_CELLS_MAX {
             return Some(Reason::RunTooLarge { cells: all, max: RUN_CELLS_MAX });
         }
         let stored = self.state.runs.get(&run.id).filter(|stored| stored.active());
@@ -73,10 +74,12 @@ impl ApplyContext<'_> {
     /// Why the runs of a project can't have `more` additional steps and cells.
     pub(super) fn project_is_full(&self, project: &ProjectName, more: usize) -> Option<Reason> {
         let all = self.state.runs.active_size(project) + more;
-        (self.state.is_bounded() && all > PROJECT_CELLS_MAX).then(|| Reason::ProjectFull {
-            project: project.as_str().into(),
-            cells: all,
-            max: PROJECT_CELLS_MAX,
+        (self.state.has(Rule::BoundedRuns) && all > PROJECT_CELLS_MAX).then(|| {
+            Reason::ProjectFull {
+                project: project.as_str().into(),
+                cells: all,
+                max: PROJECT_CELLS_MAX,
+            }
         })
     }
 

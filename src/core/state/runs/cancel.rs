@@ -14,6 +14,7 @@ use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::cost;
 use crate::state::event::RunEvent;
+use crate::state::format::Rule;
 
 /// How a run is cancelled. In format 2, all modes are [`StopMode::Now`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +46,7 @@ impl ApplyContext<'_> {
         } else {
             run.cancelled = true;
             why.clone_into(&mut run.reason);
-            if !self.state.is_format_2() {
+            if self.state.has(Rule::CleanupSteps) {
                 let has_begun =
                     !run.waits_for_group() && run.steps.iter().any(|step| step.began_at.is_some());
                 let cleans_up = mode != StopMode::Now && has_begun;

@@ -21,7 +21,7 @@ use crate::model::work;
 use crate::model::workflow::{JobStep, StepAction, StepCache, StepFailure};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
 
 /// The outcome of a job that a step has started; none while it runs.
@@ -47,7 +47,7 @@ impl State {
             run.trigger.get("kind") == Some(&"run".into())
                 && run.trigger.get("run") == Some(&parent)
         };
-        run.filter(|run| self.is_format_2() || is_own(run))
+        run.filter(|run| !self.has(Rule::OwnChildren) || is_own(run))
     }
 
     /// How the version of a job, or the run of a workflow, that a step has started has ended.
@@ -59,7 +59,7 @@ impl State {
         };
         // The job may have got another type since.
         let kind = if cell.child_run.is_some() { JobKind::Workflow } else { job.spec().kind };
-        let has_other_count = || !self.is_format_2() && job.spec_of(number).kind != kind;
+        let has_other_count = || self.has(Rule::OwnChildren) && job.spec_of(number).kind != kind;
         let replaced = || {
             let now = job.current().version;
             Some(Err(Reason::ChildSuperseded { job: id.clone().into(), version: number, by: now }))
@@ -80,7 +80,9 @@ impl State {
                     Some(_) => None,
                 }
             }
-            JobKind::Batch { .. } if !self.is_format_2() && !job.runs_current(number) => replaced(),
+            JobKind::Batch { .. } if self.has(Rule::OwnChildren) && !job.runs_current(number) => {
+                replaced()
+            }
             JobKind::Framework => replaced(),
             JobKind::Batch { .. } if has_other_count() => replaced(),
             JobKind::Batch { .. } => match job.outcome {
@@ -146,11 +148,10 @@ impl ApplyContext<'_> {
             let why = Reason::ProjectInactive { error: why.to_string().into() };
             return self.retry_later(run, (index, at), PAUSED_POLL_INTERVAL, why);
         }
-        let is_format_2 = self.state.is_format_2();
-        if !is_format_2 && self.queue_for_batch_job(run, index, &child) {
+        if self.state.has(Rule::BatchJobTurns) && self.queue_for_batch_job(run, index, &child) {
             return;
         }
-        let span = (!is_format_2).then(|| self.state.step_span(run, index));
+        let span = self.state.has(Rule::Traces).then(|| self.state.step_span(run, index));
         let outer = std::mem::replace(&mut self.trace, span);
         let started = match self.continue_child(run, index, at, &child) {
             Some(number) => Ok(number),
@@ -167,7 +168,10 @@ impl ApplyContext<'_> {
             }
             Err(Rejected { code, message, .. }) => {
                 let why = Reason::Refused { error: message.into() };
-                if is_workflow && code == RejectedCode::TooLarge && self.state.is_bounded() {
+                if is_workflow
+                    && code == RejectedCode::TooLarge
+                    && self.state.has(Rule::BoundedRuns)
+                {
                     self.abort_later(run, index, &why);
                 }
                 self.change_cell(run, index, at, |_| {});
@@ -176,13 +180,15 @@ impl ApplyContext<'_> {
         };
         let timeout = run.workflow.steps[usize::from(index)].timeout;
         let due = timeout.map(|timeout| self.stamp.at + timeout);
+        let has_own_run = is_workflow && self.state.has(Rule::OwnChildren);
+        let child_run = if has_own_run { u32::try_from(number).ok() } else { None };
         self.change_cell(run, index, at, |cell| {
             cell.due = due;
             cell.status = StepStatus::Running;
             cell.attempt = cell.failures + 1;
             cell.reason = Reason::NONE;
             cell.child = Some((child.clone(), number));
-            cell.child_run = u32::try_from(number).ok().filter(|_| is_workflow && !is_format_2);
+            cell.child_run = child_run;
         });
         let label = run.label(index, at);
         let what = self.state.child_name(&child, number);
@@ -304,7 +310,9 @@ impl ApplyContext<'_> {
                 let child = run.cell(index, at).and_then(|cell| cell.child.as_ref());
                 let child = child.and_then(|(id, number)| self.state.child_run(run, id, *number));
                 let outputs = child.map(|child| child.outputs.clone()).unwrap_or_default();
-                if let Some(child) = child.filter(|_| self.state.format() >= FOURTH) {
+                if let Some(child) = child
+                    && self.state.has(Rule::SkippedApprovals)
+                {
                     self.work.add_each(child.steps.len(), cost::SCAN);
                     if child.has_skipped_approval() {
                         Arc::make_mut(&mut run.steps[usize::from(index)]).lacks_approval = true;
@@ -426,8 +434,8 @@ impl ApplyContext<'_> {
         };
         check(host_privileges(job.spec()).first().map(ToString::to_string).or(identity))?;
         let pins = job.scaling.is_some() && set.contains_key("replicas");
-        let spec =
-            Arc::new(set::apply_set(job.spec(), set, self.state.is_format_2()).map_err(invalid)?);
+        let is_checked = self.state.has(Rule::CheckedSet);
+        let spec = Arc::new(set::apply_set(job.spec(), set, is_checked).map_err(invalid)?);
         if self.state.ownership().is_active() {
             self.work.add(work::of(&spec));
             check(self.state.powers_of_new(&spec).first().map(ToString::to_string))?;

@@ -4,6 +4,7 @@ use super::Run;
 use crate::model::run::{StepArtifacts, StepStatus};
 use crate::model::work::WorkMeter;
 use crate::model::workflow::{StepAction, StepAncestors, Workflow};
+use crate::state::format::Rule;
 use crate::state::{State, cost};
 
 /// Maximum number of steps that [`Files::replaces`] names, so that an assignment stays small.
@@ -17,11 +18,12 @@ impl State {
         step: u16,
         work: &WorkMeter,
     ) -> (Vec<StepArtifacts>, Vec<StepArtifacts>) {
-        let (workflow, is_format_2) = (&run.workflow, self.is_format_2());
+        let workflow = &run.workflow;
+        let is_ordered = self.has(Rule::OrderedArtifacts);
         let sources = Self::artifact_sources(workflow, step, work);
         let shares_dir = |index: &u16| workflow.steps[usize::from(*index)].matrix.is_empty();
         let in_one_dir: Vec<u16> = sources.iter().copied().filter(shares_dir).collect();
-        let order = (in_one_dir.len() > 1 && !is_format_2).then(|| {
+        let order = (in_one_dir.len() > 1 && is_ordered).then(|| {
             let needs = workflow.steps.iter().map(|step| 1 + step.needs.len()).sum::<usize>();
             work.add_each(needs + in_one_dir.len().pow(2) / 8, cost::SCAN);
             workflow.order()
@@ -40,7 +42,7 @@ impl State {
                 let Some(from) = cell.artifacts_id() else { continue };
                 let list = match cell.status {
                     StepStatus::Succeeded => &mut files,
-                    _ if is_format_2 => continue,
+                    _ if !self.has(Rule::FailedArtifacts) => continue,
                     _ => &mut optional,
                 };
                 list.push(StepArtifacts {
@@ -50,7 +52,7 @@ impl State {
                     } else {
                         format!("{}/{number}", name(index))
                     },
-                    step: if is_format_2 { String::new() } else { name(index) },
+                    step: if is_ordered { name(index) } else { String::new() },
                     replaces: replaces.clone().unwrap_or_default(),
                 });
             }

@@ -13,6 +13,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, StepAction};
 use crate::state::apply::ApplyContext;
 use crate::state::event::RunEvent;
+use crate::state::format::Rule;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 /// The shortest interval between two rounds of a check.
@@ -114,7 +115,7 @@ impl ApplyContext<'_> {
         self.change_cell(run, index, 0, |cell| cell.outputs = outputs);
         let status = match yes {
             true => StepStatus::Succeeded,
-            false if self.state.is_format_2() => status_after_timeout(gate.otherwise),
+            false if !self.state.has(Rule::RejectedGates) => status_after_timeout(gate.otherwise),
             false => {
                 Arc::make_mut(&mut run.steps[usize::from(index)]).was_rejected = true;
                 StepStatus::Failed
@@ -181,7 +182,7 @@ impl ApplyContext<'_> {
         let is_early = matches!(gate.awaits, GateCondition::Signal { .. })
             && state.status == StepStatus::Pending
             && !run.cancelled
-            && !self.state.is_format_2();
+            && self.state.has(Rule::EarlySignals);
         if is_early && state.early.is_some() {
             return refused(
                 RejectedCode::Conflict,

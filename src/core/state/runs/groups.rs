@@ -7,6 +7,7 @@ use crate::model::workflow::StepAction;
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
+use crate::state::format::Rule;
 
 /// How many cells may be in the group of a step while one of its own is.
 pub(super) fn group_max(run: &Run, step: u16) -> u32 {
@@ -17,12 +18,13 @@ pub(super) fn group_max(run: &Run, step: u16) -> u32 {
 impl ApplyContext<'_> {
     /// Gives the free slots of a concurrency group to waiting cells.
     pub(crate) fn fill_group(&mut self, project: &ProjectName, name: &str) {
-        let (key, is_format_2) = ((project.clone(), name.to_owned()), self.state.is_format_2());
+        let key = (project.clone(), name.to_owned());
+        let is_strict = self.state.has(Rule::StrictConcurrencyGroups);
         while let Some(group) = self.state.runs.groups.get(&key) {
             let Some((_, id, step, cell)) = group.waiting.get_min().cloned() else { return };
             let Some(run) = self.state.runs.get(&id) else { return };
-            let is_paused = run.paused && !is_format_2;
-            let of_others = group.limits.get_min().filter(|_| !is_format_2);
+            let is_paused = run.paused && is_strict;
+            let of_others = if is_strict { group.limits.get_min() } else { None };
             let max = group_max(run, step).min(of_others.map_or(u32::MAX, |(max, _)| *max));
             if group.running.len() >= max as usize && !is_paused {
                 return;

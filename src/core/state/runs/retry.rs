@@ -10,6 +10,7 @@ use crate::model::workflow::{OverlapPolicy, StepAction};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
+use crate::state::format::Rule;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 impl ApplyContext<'_> {
@@ -30,13 +31,13 @@ impl ApplyContext<'_> {
             let why = format!("job {} is stopped; submit it again first", id.job);
             return refused(RejectedCode::Conflict, why);
         }
-        let is_format_2 = self.state.is_format_2();
-        if run.status == RunStatus::Failed && run.started_at.is_none() && !is_format_2 {
+        let is_checked = self.state.has(Rule::CheckedRetries);
+        if run.status == RunStatus::Failed && run.started_at.is_none() && is_checked {
             let why = format!("{id} could not start; start a new run: orch runs start {}", id.job);
             return refused(RejectedCode::Conflict, why);
         }
-        let is_exclusive = !run.active() && run.overlap != OverlapPolicy::Allow && !is_format_2;
-        if let Some(other) = self.state.runs.active_of(&id.job).get_min().filter(|_| is_exclusive) {
+        let is_exclusive = !run.active() && run.overlap != OverlapPolicy::Allow && is_checked;
+        if is_exclusive && let Some(other) = self.state.runs.active_of(&id.job).get_min() {
             let why = format!(
                 "{id} must not overlap with {}.{other}, which has not ended; wait for it, or cancel it",
                 id.job
@@ -85,7 +86,7 @@ impl ApplyContext<'_> {
         let continues = |index: &u16| {
             let mut needs = workflow.steps[usize::from(*index)].needs.iter();
             from.is_none()
-                && !is_format_2
+                && self.state.has(Rule::ContinuedRetries)
                 && !needs.any(|need| is_again[usize::from(need.step)])
                 && can_continue(&run, *index)
         };

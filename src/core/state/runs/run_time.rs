@@ -8,7 +8,7 @@ use crate::model::expression::Value;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::schedule::RunTime;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::{State, codec};
 
 /// Adds `time` and `date` to the details of a trigger, unless it has them.
@@ -29,7 +29,10 @@ pub(super) fn add_time_text(details: &mut BTreeMap<String, Value>, time: &str) {
 impl State {
     /// The time that a run passes on by an event or a message.
     pub(super) fn passed_time(&self, run: &Run) -> Option<String> {
-        run.trigger.get("time").filter(|_| self.format() >= FOURTH).map(ToString::to_string)
+        if !self.has(Rule::PassedTimes) {
+            return None;
+        }
+        run.trigger.get("time").map(ToString::to_string)
     }
 
     /// The same for the run whose step waits for a batch job or a deployment.

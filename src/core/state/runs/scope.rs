@@ -8,6 +8,7 @@ use crate::model::expression::{LazyList, LongNumbers, Scope, Value};
 use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::Step;
 use crate::state::apply::ApplyContext;
+use crate::state::format::Rule;
 use crate::state::{State, cost};
 
 impl ApplyContext<'_> {
@@ -38,7 +39,7 @@ impl State {
             run,
             matrix,
             meter,
-            is_format_2: self.is_format_2(),
+            is_legacy: !self.has(Rule::RevisedExpressions),
             long_numbers: self.long_numbers(),
         })
     }
@@ -48,7 +49,7 @@ struct RunScope<'r> {
     run: &'r Run,
     matrix: BTreeMap<String, Value>,
     meter: &'r WorkMeter,
-    is_format_2: bool,
+    is_legacy: bool,
     long_numbers: LongNumbers,
 }
 
@@ -139,8 +140,8 @@ impl Scope for RunScope<'_> {
         (!step.matrix.is_empty()).then_some(state)
     }
 
-    fn is_format_2(&self) -> bool {
-        self.is_format_2
+    fn is_legacy(&self) -> bool {
+        self.is_legacy
     }
 
     fn long_numbers(&self) -> LongNumbers {

@@ -55,19 +55,19 @@ pub(super) fn evaluate_set(
 pub(super) fn apply_set(
     spec: &JobSpec,
     set: BTreeMap<String, Value>,
-    is_format_2: bool,
+    is_checked: bool,
 ) -> Result<JobSpec, String> {
     let mut spec = spec.clone();
     for (key, value) in set {
         if key == "replicas" {
             let replicas = match (&value, spec.kind) {
                 (Value::Int(number), JobKind::Service { .. }) => u32::try_from(*number).ok(),
-                (Value::Text(text), JobKind::Service { .. }) if !is_format_2 => {
+                (Value::Text(text), JobKind::Service { .. }) if is_checked => {
                     text.trim().parse().ok()
                 }
                 _ => None,
             };
-            if let Some(owner) = spec.replicas_owner.as_ref().filter(|_| !is_format_2) {
+            if is_checked && let Some(owner) = &spec.replicas_owner {
                 return Err(format!(
                     "set.replicas: {owner} sets the replicas of {}; remove it",
                     spec.name
@@ -104,7 +104,7 @@ pub(super) fn apply_set(
                     templates.environment.contains_key(*name)
                         || secrets.environment.contains_key(*name)
                 };
-                if let Some(name) = map.keys().find(is_taken).filter(|_| !is_format_2) {
+                if is_checked && let Some(name) = map.keys().find(is_taken) {
                     return Err(format!(
                         "set.environment.{name}: {} takes it from a variable or secret; change that instead",
                         spec.name
@@ -113,7 +113,7 @@ pub(super) fn apply_set(
                 task.environment
                     .extend(map.iter().map(|(key, value)| (key.clone(), value.to_string())));
             }
-            (key, ..) if !JobStep::KEYS.contains(&key) && !is_format_2 => {
+            (key, ..) if !JobStep::KEYS.contains(&key) && is_checked => {
                 return Err(format!("set.{key}: can't be set; use {}", JobStep::KEYS.join(", ")));
             }
             (key, value, _) => {

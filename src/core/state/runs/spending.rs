@@ -19,6 +19,7 @@ use crate::state::backlog::FollowUp;
 use crate::state::budgets::{
     Account, AccountId, BudgetPatch, BudgetWork, CellId, EXHAUSTED, Hold, Meter, Shortfall,
 };
+use crate::state::format::Rule;
 use crate::state::{ProjectEvent, Rejected, RejectedCode, RunEvent, cost};
 
 /// A budget that keeps an attempt from running.
@@ -152,8 +153,10 @@ impl ApplyContext<'_> {
 
     /// Reserves the estimate of a new attempt, and fixes its price.
     pub(super) fn open_meter(&mut self, id: AllocId, step: u16) {
-        let alloc = self.state.allocs.get(&id).filter(|_| !self.state.is_format_2());
-        let Some(alloc) = alloc else { return };
+        if !self.state.has(Rule::Budgets) {
+            return;
+        }
+        let Some(alloc) = self.state.allocs.get(&id) else { return };
         let prices = self.state.layers().get(&(Layer::Cluster, VariablePath::prices()));
         let hourly = prices.map_or(Amount(0), |prices| {
             self.work.add_each(prices.value.len(), cost::SCAN);
@@ -192,7 +195,10 @@ impl ApplyContext<'_> {
 
     /// Counts what an attempt has spent since the last time. Returns why a budget has stopped it.
     pub(super) fn count_spending(&mut self, alloc: &Allocation) -> Option<Reason> {
-        let attempt = alloc.grant.attempt.as_ref().filter(|_| !self.state.is_format_2())?;
+        if !self.state.has(Rule::Budgets) {
+            return None;
+        }
+        let attempt = alloc.grant.attempt.as_ref()?;
         let (run, now, mut total) = (run_of(alloc), self.stamp.at, Amounts::default());
         alloc.tasks.values().for_each(|task| total.add_all(&task.usage));
         // An attempt that fails before its first report does not show what the step spends.

@@ -21,6 +21,7 @@ use crate::model::workflow::{OverlapPolicy, Workflow};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
+use crate::state::format::Rule;
 use crate::state::{Job, Rejected, RejectedCode, Reply, cost};
 
 /// The parameters of a new run.
@@ -66,7 +67,7 @@ impl ApplyContext<'_> {
         }
         self.choose_commit(job.spec(), &mut order.trigger)?;
         // Runs that the request starts itself are no more than there are triggers.
-        let max = if self.state.is_bounded() {
+        let max = if self.state.has(Rule::BoundedRuns) {
             Some(CHAINED_RUNS_MAX).filter(|_| order.depth > 0)
         } else {
             Some(RUNS_STARTED_AT_ONCE_MAX)
@@ -140,7 +141,7 @@ impl ApplyContext<'_> {
 
     /// The next run of a job, which is not stored yet.
     fn new_run(&self, job: &Job, workflow: Arc<Workflow>, mut order: RunRequest) -> Run {
-        if !self.state.is_format_2() {
+        if self.state.has(Rule::RunTimes) {
             add_time(&mut order.trigger, RunTime::utc(self.stamp.at));
         }
         let id = job.spec().id();

@@ -26,7 +26,7 @@ use crate::model::workflow::{OverlapPolicy, PublishStep, TopicUse, Trigger};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::{Event, RunEvent};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::topics::PutMode;
 use crate::state::{State, cost};
 
@@ -215,7 +215,9 @@ impl ApplyContext<'_> {
         ];
         let mut details = trigger_context(kind, fields);
         let time = content.headers.iter().find(|(name, _)| name == TIME_HEADER);
-        if let Some((_, time)) = time.filter(|_| self.state.format() >= FOURTH) {
+        if let Some((_, time)) = time
+            && self.state.has(Rule::PassedTimes)
+        {
             add_time_text(&mut details, time);
         }
         add_time(&mut details, RunTime::utc(message.at));

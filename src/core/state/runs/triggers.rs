@@ -24,7 +24,7 @@ use crate::model::workflow::{JobEvent, Trigger, TriggerEvent};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::{DeploymentChange, Event, JobChange, RunEvent};
-use crate::state::format::{SECOND, THIRD};
+use crate::state::format::Rule;
 use crate::state::table::Change;
 use crate::state::{Job, Rejected, RejectedCode, Reply, State, cost};
 
@@ -94,7 +94,7 @@ impl TriggerKey {
     }
 
     /// The source and details of an event.
-    fn of(event: &Event, is_format_2: bool) -> Option<(Self, TriggerContext)> {
+    fn of(state: &State, event: &Event) -> Option<(Self, TriggerContext)> {
         let (job, version, event) = match event {
             Event::JobChanged { job, version, change: JobChange::Completed } => {
                 (job, version, JobEvent::Completed)
@@ -113,7 +113,9 @@ impl TriggerKey {
                 let source = Self::Variable((Layer::Project(project.clone()), path.clone()));
                 return Some((source, trigger_context("variable", more)));
             }
-            Event::LayerChanged { layer, path, deleted: false } if !is_format_2 => {
+            Event::LayerChanged { layer, path, deleted: false }
+                if state.has(Rule::LayerTriggers) =>
+            {
                 let more = [("path", path.as_str().into())];
                 return Some((
                     Self::Variable((layer.clone(), path.clone())),
@@ -160,7 +162,7 @@ fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
 /// What the inputs of a trigger can read.
 struct TriggerScope<'t> {
     details: &'t TriggerContext,
-    is_format_2: bool,
+    is_legacy: bool,
     long_numbers: LongNumbers,
 }
 
@@ -173,8 +175,8 @@ impl Scope for TriggerScope<'_> {
         self.details.get(field).filter(|_| name == "trigger")
     }
 
-    fn is_format_2(&self) -> bool {
-        self.is_format_2
+    fn is_legacy(&self) -> bool {
+        self.is_legacy
     }
 
     fn long_numbers(&self) -> LongNumbers {
@@ -210,10 +212,14 @@ impl Change for RunChange {
     }
 
     fn format(&self) -> u32 {
-        if matches!(self, Self::DueInZone { .. } | Self::Backfill { .. } | Self::Cache(_)) {
-            return THIRD;
-        }
-        if matches!(self, Self::Control { verb: RunVerb::CancelNow, .. }) { THIRD } else { SECOND }
+        let rule = match self {
+            Self::DueInZone { .. } => Rule::RunTimes,
+            Self::Backfill { .. } => Rule::Backfills,
+            Self::Cache(_) => Rule::StepCache,
+            Self::Control { verb: RunVerb::CancelNow, .. } => Rule::CleanupSteps,
+            _ => Rule::Workflows,
+        };
+        rule.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {
@@ -232,8 +238,8 @@ impl ApplyContext<'_> {
             RunChange::Start { job, inputs, trigger, by } => {
                 let (inputs, mut trigger, by) = (inputs.clone(), trigger.clone(), by.clone());
                 let is_webhook = trigger.get("kind") == Some(&TriggerEvent::Webhook.kind().into());
-                let known =
-                    self.state.jobs.get(job).filter(|_| is_webhook && !self.state.is_format_2());
+                let has_overlap = is_webhook && self.state.has(Rule::WebhookOverlap);
+                let known = if has_overlap { self.state.jobs.get(job) } else { None };
                 let overlap =
                     known.and_then(|job| Some(job.spec().workflow.as_ref()?.webhook()?.overlap));
                 if is_webhook {
@@ -330,7 +336,7 @@ impl ApplyContext<'_> {
     }
 
     fn record_missed(&mut self, id: &JobId, at: Timestamp) {
-        if !self.state.is_format_2() {
+        if self.state.has(Rule::Backfills) {
             self.state.runs.change_job(id, |of_job| of_job.missed = of_job.missed.or(Some(at)));
         }
     }
@@ -351,7 +357,7 @@ impl ApplyContext<'_> {
         let rest = |times| FollowUp::Scheduled { job: id.clone(), version, trigger: index, times };
         self.for_each_bounded(times, rest, |change, time| {
             let mut details = scheduled_context("schedule", time.at);
-            if !change.state.is_format_2() {
+            if change.state.has(Rule::RunTimes) {
                 add_time(&mut details, *time);
             }
             change.start_triggered(id, trigger, details, 0);
@@ -369,7 +375,7 @@ impl ApplyContext<'_> {
         if self.state.admit_trigger(id, &trigger.on, &mut details).is_err() {
             return;
         }
-        if !self.state.is_format_2() {
+        if self.state.has(Rule::RunTimes) {
             add_time(&mut details, RunTime::utc(self.stamp.at));
         }
         let by = details.get("kind").map(ToString::to_string).unwrap_or_default();
@@ -386,7 +392,7 @@ impl ApplyContext<'_> {
     ) -> Result<BTreeMap<String, Value>, String> {
         let scope = TriggerScope {
             details,
-            is_format_2: self.state.is_format_2(),
+            is_legacy: !self.state.has(Rule::RevisedExpressions),
             long_numbers: self.state.long_numbers(),
         };
         self.work.add(cost::ROW + work::of(&trigger.inputs));
@@ -420,7 +426,7 @@ impl ApplyContext<'_> {
                 }
                 Reason::OverlapSkipped
             }
-            Err(rejected) if !self.state.is_format_2() => {
+            Err(rejected) if self.state.has(Rule::RefusedTriggers) => {
                 let why = self.truncate_reason(&Reason::Refused { error: rejected.message.into() });
                 let has_run = self.add_failed_run(id, order, &why);
                 // The job's status shows its last run only if no other one is active.
@@ -455,7 +461,7 @@ impl ApplyContext<'_> {
         {
             self.defer(FollowUp::Ended(job.clone(), None));
         }
-        if let Some((source, mut details)) = TriggerKey::of(event, self.state.is_format_2()) {
+        if let Some((source, mut details)) = TriggerKey::of(self.state, event) {
             if let TriggerKey::Job(job, _) = &source
                 && let Some(time) = self.state.time_of_parent(job)
             {
@@ -472,7 +478,7 @@ impl ApplyContext<'_> {
         details: TriggerContext,
         depth: u8,
     ) {
-        if !self.state.is_bounded() || self.state.runs.listeners.contains_key(&source) {
+        if !self.state.has(Rule::BoundedWork) || self.state.runs.listeners.contains_key(&source) {
             self.defer(FollowUp::Happened { source, details, depth, triggers: None });
         }
     }

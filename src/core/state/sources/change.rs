@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{ItemContent, Source, SourceAction, SourceChange, SyncStep, WriteAction};
 use crate::cluster_limits::ClusterLimit;
-use crate::format::{FOURTH, THIRD};
+use crate::format::Rule;
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
 use crate::model::role::{RoleBinding, Subject};
@@ -23,16 +23,25 @@ impl Change for SourceChange {
     }
 
     fn format(&self) -> u32 {
-        let is_newer = match &self.action {
-            SourceAction::Put(spec) => spec.needs_format_4(),
-            SourceAction::Step(_, SyncStep::Wait(_) | SyncStep::Revoke(_)) => true,
-            SourceAction::Step(_, SyncStep::Record(record)) => record.files.is_some(),
-            SourceAction::Step(_, SyncStep::Write(_, writes)) => writes.iter().any(|write| {
-                matches!(&write.action, WriteAction::Put(ItemContent::Job(spec)) if spec.needs_format_4())
-            }),
+        let has_newer_job = |action: &WriteAction| match action {
+            WriteAction::Put(ItemContent::Job(spec)) => spec.needs_format_4(),
             _ => false,
         };
-        if is_newer { FOURTH } else { THIRD }
+        let rule = match &self.action {
+            SourceAction::Put(spec) if spec.needs_format_4() => Rule::SourceOptions,
+            SourceAction::Step(_, SyncStep::Wait(_)) => Rule::WaitingSyncs,
+            SourceAction::Step(_, SyncStep::Revoke(_)) => Rule::SourceMakers,
+            SourceAction::Step(_, SyncStep::Record(record)) if record.files.is_some() => {
+                Rule::SourceOptions
+            }
+            SourceAction::Step(_, SyncStep::Write(_, writes))
+                if writes.iter().any(|write| has_newer_job(&write.action)) =>
+            {
+                Rule::JobKeysOfFormat4
+            }
+            _ => Rule::Sources,
+        };
+        rule.format()
     }
 
     fn base_work(&self, _: &State) -> u64 {
@@ -104,7 +113,7 @@ impl ApplyContext<'_> {
                 self.request_sync(id, &mut source, request, "sync");
             }
             SourceAction::Rollback { by, to } => {
-                let needs_healthy = self.state.format() >= FOURTH;
+                let needs_healthy = self.state.has(Rule::Releases);
                 let commit = rollback_target(id, &source, to.as_deref(), needs_healthy)?;
                 let release = source.current_release();
                 if release.iter().all(|one| one.commit.id != commit) {

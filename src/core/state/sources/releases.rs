@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Source;
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::model::name::JobName;
 use crate::model::source::{
     AppliedCommit, ItemKey, OwnedItem, PipelineResult, SourceCommit, SourceId,
@@ -75,7 +75,7 @@ impl ApplyContext<'_> {
         let was_complete = std::mem::take(&mut source.complete);
         let Some(last) = source.applied.last_mut().filter(|_| was_complete) else { return };
         last.healthy_for = last.healthy_since.take().map(|since| self.stamp.at.since(since));
-        if self.state.format() < FOURTH {
+        if !self.state.has(Rule::Releases) {
             return;
         }
         last.has_values = true;
@@ -119,7 +119,7 @@ impl ApplyContext<'_> {
                 && known.pipeline.values().all(|result| *result == PipelineResult::Succeeded)
                 && self.state.owns_pipeline(id, source, known)
         };
-        let has_releases = self.state.format() >= FOURTH;
+        let has_releases = self.state.has(Rule::Releases);
         self.work.add_each(known.map_or(0, |known| known.pipeline.len()), cost::JOB);
         if let Some(known) = known.filter(|known| !has_releases || is_last || is_back(known)) {
             pipeline.clone_from(&known.pipeline);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::limits::PROJECT_SOURCES_MAX;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
@@ -51,7 +51,10 @@ impl ApplyContext<'_> {
 
     /// Remembers that a batch job has failed or was stopped, also beyond the job's expiry.
     pub(super) fn note_batch_end(&mut self, job: &JobId) -> Option<()> {
-        let known = self.state.job(job).filter(|_| self.state.format() >= FOURTH)?;
+        if !self.state.has(Rule::Releases) {
+            return None;
+        }
+        let known = self.state.job(job)?;
         self.work.add_each(PROJECT_SOURCES_MAX, cost::LOOKUP);
         let key = ItemKey::Job(job.name.clone());
         let (id, item) = self.state.sources.owner(&job.project, &key)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::change::{conflict, push_bounded};
 use super::{Source, SyncFence, SyncStep};
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::model::source::{SourceEvent, SourceId, SyncRecord, SyncState, SyncWait, short_commit};
 use crate::runs::RunVerb;
 use crate::{ApplyContext, Rejected, Reply};
@@ -155,7 +155,7 @@ impl ApplyContext<'_> {
             source.blocked = record.state == SyncState::Blocked;
             if !std::mem::replace(&mut source.complete, true) {
                 let mut applied = self.begin_release(id, source, &commit);
-                if writes_nothing && applied.pipeline.is_empty() && self.state.format() >= FOURTH {
+                if writes_nothing && applied.pipeline.is_empty() && self.state.has(Rule::Releases) {
                     stays_healthy = healthy_since.is_some();
                     applied.is_unchanged = true;
                     (applied.healthy_since, applied.was_healthy) = (healthy_since, stays_healthy);

@@ -10,7 +10,7 @@ use super::quota::Allowance;
 use super::subscription::TopicTime;
 use super::table::{no_subscription, no_topic};
 use crate::backlog::FollowUp;
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::limits::{TOPIC_BATCH_MAX, TOPIC_BATCH_WORK_MAX, TOPIC_PULL_BYTES_MAX, TOPIC_PULL_MAX};
 use crate::model::name::ProjectName;
 use crate::model::topic::{
@@ -161,7 +161,7 @@ impl ApplyContext<'_> {
     }
 
     fn count_refusal(&mut self, by: &ProjectName, id: &TopicId, count: u64, reason: &str) {
-        if self.state.format() >= FOURTH {
+        if self.state.has(Rule::RefusedMessages) {
             let at = self.stamp.at;
             self.state.topics.edit(id, |topic| topic.refuse(by, count, reason, at));
         }

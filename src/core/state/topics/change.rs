@@ -10,7 +10,7 @@ use super::retention::SubjectIndex;
 use super::table::{no_subscription, no_topic};
 use super::{Subscription, Topic, TopicOp};
 use crate::backlog::FollowUp;
-use crate::format::{FOURTH, THIRD};
+use crate::format::Rule;
 use crate::limits::{
     CLUSTER_TOPIC_BYTES_MAX, FORMAT_3_TOPICS_MAX, PROJECT_TOPICS_MAX, TOPIC_GRANTS_MAX,
     TOPIC_SUBSCRIPTIONS_MAX, TOPICS_MAX,
@@ -185,17 +185,22 @@ impl Change for TopicChange {
     }
 
     fn format(&self) -> u32 {
-        let is_later = match self {
-            Self::Put { spec, .. } => spec.needs_format_4(),
-            Self::Subscribe { spec, .. } => spec.is_jetstream || spec.ack_all,
-            Self::Batch { groups, .. } => groups
-                .iter()
-                .flat_map(|(_, ops)| ops)
-                .any(|op| matches!(op, TopicOp::Refuse { .. })),
-            Self::Discard { .. } | Self::SetLimit { .. } => true,
-            _ => false,
+        let is_refusal = |op: &TopicOp| matches!(op, TopicOp::Refuse { .. });
+        let rule = match self {
+            Self::Put { spec, .. } if spec.needs_format_4() => Rule::JetStreamRules,
+            Self::Subscribe { spec, .. } if spec.is_jetstream || spec.ack_all => {
+                Rule::JetStreamRules
+            }
+            Self::Batch { groups, .. }
+                if groups.iter().flat_map(|(_, ops)| ops).any(is_refusal) =>
+            {
+                Rule::RefusedMessages
+            }
+            Self::Discard { .. } => Rule::DiscardedDeadLetters,
+            Self::SetLimit { .. } => Rule::TopicLimits,
+            _ => Rule::Topics,
         };
-        if is_later { FOURTH } else { THIRD }
+        rule.format()
     }
 
     fn base_work(&self, _state: &State) -> u64 {
@@ -260,7 +265,7 @@ impl ApplyContext<'_> {
     pub(crate) fn maintain_topic(&mut self, id: &TopicId) {
         let (at, work) = (self.stamp.at, &self.work);
         work.add(cost::JOB);
-        if self.state.format() >= FOURTH
+        if self.state.has(Rule::RevisedTopics)
             && self.state.topics.get(id).is_some_and(|one| !one.is_format_4)
         {
             self.state.topics.edit(id, Topic::upgrade);
@@ -310,16 +315,16 @@ impl ApplyContext<'_> {
             Err(error) if mode == PutMode::Update => return Err(error.into()),
             Err(_) => {
                 self.work.add_each(FORMAT_3_TOPICS_MAX, cost::SCAN);
-                let (own, is_format_4) =
-                    (topics.of(&id.project).count(), self.state.format() >= FOURTH);
+                let own = topics.of(&id.project).count();
                 let limit = self.state.topic_count_limit();
-                if !is_format_4 {
+                if !self.state.has(Rule::TopicLimits) {
                     check_count(topics.all().len(), FORMAT_3_TOPICS_MAX, "topics of the cluster")?;
                 } else if limit.free(own as u64) == 0 {
                     let what = "topics of the project, as the cluster has nearly all it can have";
                     check_count(own, own.min(limit.share() as usize), what)?;
                 }
                 check_count(own, PROJECT_TOPICS_MAX, "topics of the project")?;
+                let is_format_4 = self.state.has(Rule::RevisedTopics);
                 Topic { is_format_4, ..Topic::new(id.clone(), spec.clone(), self.stamp.at) }
             }
         };

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::subscription::{Messages, Phase, Subscription, TopicTime};
 use super::topic::{Topic, entry_work};
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::model::name::ProjectName;
 use crate::model::subject;
 use crate::model::time::{Millis, Timestamp};
@@ -35,7 +35,7 @@ impl State {
                 || one.redrive_from.or(one.discard_until).is_some()
                 || one.ack_range.is_some()
         };
-        let is_due = (self.format() >= FOURTH && !topic.is_format_4)
+        let is_due = (self.has(Rule::RevisedTopics) && !topic.is_format_4)
             || topic.purge.is_some()
             || topic.sweep_from.is_some()
             || topic.is_indexing()

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Topic;
 use crate::State;
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::limits::{
     CLUSTER_TOPIC_BYTES_DEFAULT, FORMAT_3_TOPIC_BYTES_MAX, PROJECT_TOPIC_BYTES_DEFAULT,
     TOPIC_ENTRY_BYTES, TOPICS_MAX,
@@ -138,7 +138,7 @@ impl State {
     /// The cluster's limit for the bytes of messages.
     pub fn message_limit(&self) -> SharedLimit {
         let max = match self.topics.limit {
-            _ if self.format() < FOURTH => FORMAT_3_TOPIC_BYTES_MAX,
+            _ if !self.has(Rule::TopicLimits) => FORMAT_3_TOPIC_BYTES_MAX,
             limit => limit.unwrap_or(CLUSTER_TOPIC_BYTES_DEFAULT),
         };
         self.shared_limit(max, self.topics.used())
@@ -175,7 +175,7 @@ impl State {
     /// The bytes that are left of a quota, and those that the project may take of the cluster's.
     fn free_topic_bytes(&self, project: &ProjectName, quota: u64) -> (u64, u64) {
         let (used, limit) = (self.topics.used_by(project), self.message_limit());
-        let cluster = if self.format() < FOURTH {
+        let cluster = if !self.has(Rule::TopicLimits) {
             limit.max.saturating_sub(limit.used)
         } else {
             limit.free(used)
@@ -220,7 +220,7 @@ impl State {
         let (owner, limit) = (&topic.id.project, self.message_limit());
         let free = |max: u64, used: u64| (max * ENTRIES_QUOTA_PERCENT / 100).saturating_sub(used);
         let own = free(self.topic_quota(owner), self.topics.used_by(owner));
-        if self.format() < FOURTH
+        if !self.has(Rule::RevisedTopics)
             && count * TOPIC_ENTRY_BYTES > own.min(free(limit.max, limit.used))
         {
             return Err(self.topic_quota_error(owner, topic));
@@ -239,7 +239,7 @@ impl State {
                  it: orch project set {project} --max messages=SIZE",
                 ByteSize(quota)
             )
-        } else if self.format() < FOURTH {
+        } else if !self.has(Rule::TopicLimits) {
             format!("the cluster has reached its limit of {max} for messages; remove some")
         } else {
             format!(

@@ -4,7 +4,7 @@
 use super::quota::Publishers;
 use super::{Topic, TopicTable};
 use crate::backlog::FollowUp;
-use crate::format::FOURTH;
+use crate::format::Rule;
 use crate::model::name::ProjectName;
 use crate::model::project::{Project, ProjectSettings, ProjectState};
 use crate::{ApplyContext, Rejected, RejectedCode, State};
@@ -77,7 +77,7 @@ impl ApplyContext<'_> {
         replaces: bool,
     ) -> Result<(), Rejected> {
         let mut max = self.state.message_limit().max;
-        if self.state.format() >= FOURTH {
+        if self.state.has(Rule::RestoresKeepTopics) {
             max = max.max(before.used());
             for saved in self.state.topics.clone().of(name) {
                 let mut topic = Topic { publishers: Publishers::default(), ..Topic::clone(saved) };

@@ -10,7 +10,7 @@ use crate::model::variable::{Layer, Variable, VariableKey, VariablePath, read_js
 use crate::model::work;
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
-use crate::state::format::{SECOND, THIRD};
+use crate::state::format::Rule;
 use crate::state::table::Change;
 use crate::state::{Event, Rejected, RejectedCode, Reply, State, cost};
 
@@ -120,7 +120,11 @@ impl Change for VariableChange {
     }
 
     fn format(&self) -> u32 {
-        if self.reservation.is_some() { THIRD } else { SECOND }
+        if self.reservation.is_some() {
+            Rule::LayerReservations.format()
+        } else {
+            Rule::VariableLayers.format()
+        }
     }
 
     fn base_work(&self, _: &State) -> u64 {
@@ -210,7 +214,9 @@ impl ApplyContext<'_> {
         new.modified_index = (self.state.next_event + 1).max(index + 1);
         new.modified_at = self.stamp.at;
         (new.changes, new.earlier) = (0, Vec::new());
-        if let Some(last) = last.filter(|_| self.state.format() >= SECOND) {
+        if let Some(last) = last
+            && self.state.has(Rule::VariableRevisions)
+        {
             let surplus = (last.earlier.len() + 1).saturating_sub(VARIABLE_REVISIONS_KEPT);
             let bare = Variable { value: last.value.clone(), earlier: Vec::new(), ..**last };
             new.earlier = last.earlier.iter().skip(surplus).cloned().chain([bare.into()]).collect();
@@ -222,7 +228,7 @@ impl ApplyContext<'_> {
     fn write_variable(&mut self, key: &VariableKey, new: Arc<Variable>) {
         let ((layer, path), deleted) = (key.clone(), new.deleted);
         layer.project().inspect(|project| self.state.ensure_project(project, self.stamp.at));
-        if deleted && self.state.format() < SECOND {
+        if deleted && !self.state.has(Rule::VariableRevisions) {
             self.state.variables.remove(key)
         } else {
             self.state.variables.put(key.clone(), new);

@@ -12,6 +12,7 @@ use crate::model::reason::Reason;
 use crate::model::variable::{Layer, Variable, VariableKey};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
+use crate::state::format::Rule;
 use crate::state::{Event, Job, JobChange, Rejected, RejectedCode, State, cost};
 
 /// A variable as it was before a change; none if it did not exist.
@@ -114,8 +115,9 @@ impl ApplyContext<'_> {
         if let Some(workflow) = &spec.workflow {
             let broken = self.metered(|state, meter| {
                 let has_values = |task: &JobSpec| state.variables.render(id, task, meter).is_ok();
-                let steps =
-                    after.missing_in(id, workflow, meter).take_while(|_| !state.is_format_2());
+                let steps = after
+                    .missing_in(id, workflow, meter)
+                    .take_while(|_| state.has(Rule::CheckedStepVariables));
                 steps.into_iter().find(|(_, task, _)| has_values(task)).map(|(.., why)| why)
             });
             return broken.map_or(Ok(None), needed);

@@ -13,7 +13,7 @@ use crate::model::resources::ByteSize;
 use crate::model::source::ItemKey;
 use crate::model::volume::{VolumeGrant, VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::{Job, State};
 
 /// Copies in one message.
@@ -135,7 +135,7 @@ impl Volume {
 impl State {
     /// The volumes of a job that have a record, or get one.
     pub fn volume_uses(&self, spec: &JobSpec) -> Vec<VolumeUse> {
-        if self.format() < FOURTH || !spec.has_local_data() {
+        if !self.has(Rule::VolumeRecords) || !spec.has_local_data() {
             return Vec::new();
         }
         let is_isolated =
@@ -182,7 +182,7 @@ impl State {
 
     /// Whether the homes of a job say where data is, which its records don't.
     pub fn keeps_homes(&self, spec: &JobSpec) -> bool {
-        self.format() < FOURTH || self.has_home(spec)
+        !self.has(Rule::VolumeRecords) || self.has_home(spec)
     }
 
     /// A volume whose copy on a node has to be kept.

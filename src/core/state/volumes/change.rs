@@ -9,7 +9,7 @@ use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::table::Change;
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
 
@@ -74,7 +74,7 @@ impl Change for VolumeChange {
     }
 
     fn format(&self) -> u32 {
-        FOURTH
+        Rule::VolumeRecords.format()
     }
 
     fn base_work(&self, state: &State) -> u64 {

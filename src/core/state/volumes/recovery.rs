@@ -14,7 +14,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::reason::Reason;
 use crate::model::volume::VolumeGrant;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::table::Table as _;
 use crate::state::{ApplyContext, Job, State, cost};
 
@@ -112,10 +112,10 @@ impl ApplyContext<'_> {
         saved_format: u32,
         saved_cluster: u64,
     ) {
-        if self.state.format() < FOURTH {
+        if !self.state.has(Rule::VolumeRecords) {
             return;
         }
-        if saved_format < FOURTH {
+        if !Rule::VolumeRecords.applies_at(saved_format) {
             self.begin_volumes();
         }
         let saved = std::mem::replace(&mut self.state.volumes, before.volumes.clone());

@@ -34,7 +34,7 @@ use crate::limits::{
 use crate::model::reason::{Reason, legacy};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::apply::ApplyContext;
-use crate::state::format::{FORMAT, SECOND, THIRD};
+use crate::state::format::{FORMAT, Rule};
 use crate::state::{Rejected, RejectedCode, Reply, State};
 
 /// An import, with its copy until clients use it.
@@ -259,7 +259,7 @@ impl ZkImport {
         let theirs = digest.digest as u64;
         if theirs == self.tree.digest()
             || theirs == self.tree.digest_ascii()
-            || (format >= SECOND && theirs == self.tree.digest_latin1())
+            || (Rule::ZkEnsembleData.applies_at(format) && theirs == self.tree.digest_latin1())
         {
             self.status.proven += 1;
             self.status.mark_verified();
@@ -414,7 +414,11 @@ impl ApplyContext<'_> {
                 if phase != Copying {
                     return wrong_phase();
                 }
-                let check = if format >= SECOND { path::check_existing } else { path::check };
+                let check = if Rule::ZkEnsembleData.applies_at(format) {
+                    path::check_existing
+                } else {
+                    path::check
+                };
                 let added = import.add_checked_rows(bytes, check);
                 added.map_err(|why| refuse(RejectedCode::Invalid, why))?;
                 import.status.next_chunk += 1;
@@ -515,7 +519,7 @@ impl ApplyContext<'_> {
                 import.status.cut_over_at = Some(now);
                 import.status.cut_over_zxid = Some(import.tree.zxid);
                 let tree = std::mem::replace(&mut import.tree, ZnodeTree::empty());
-                if format >= THIRD {
+                if Rule::ZkImportedSystemNodes.applies_at(format) {
                     for path in ["/", "/zookeeper", CONFIG] {
                         import.tree.copy_node(&tree, path);
                     }
@@ -754,7 +758,7 @@ impl ApplyContext<'_> {
     pub(super) fn zk_put_imported(&mut self, tree: ZnodeTree, grace: Option<Millis>) {
         let before = self.state.zk.clone();
         self.zk_put_tree(tree);
-        if self.state.format() >= THIRD {
+        if self.state.has(Rule::ZkImportOrigin) {
             self.state.zk.revoke_sessions_of(&before);
             self.state.zk.set_origin(self.stamp.at, grace);
         }
@@ -772,7 +776,8 @@ impl ZnodeTree {
     fn create_system_nodes(&mut self, format: u32) {
         let usual = Self::default();
         // ZooKeeper 3.4 has no server list, and its clients don't find one after the move either.
-        let keeps_no_list = format >= THIRD && self.get("/zookeeper/quota").is_some();
+        let keeps_no_list = Rule::ZkImportedSystemNodes.applies_at(format)
+            && self.get("/zookeeper/quota").is_some();
         let list = (!keeps_no_list).then_some(CONFIG);
         for path in ["/", "/zookeeper", "/zookeeper/quota"].into_iter().chain(list) {
             if let (None, Some(node)) = (self.get(path), usual.get(path)) {

@@ -11,7 +11,7 @@ use crate::jute::{Field, Id, path};
 use crate::limits::{ZK_PASSING_READS_BYTES_MAX, ZK_PASSING_READS_PER_CALLER_MAX};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
-use crate::state::format::SECOND;
+use crate::state::format::Rule;
 use crate::state::{Command, Rejected, Reply, cost};
 
 /// Requests of one server's clients, in the order in which they are applied.
@@ -205,7 +205,7 @@ impl ApplyContext<'_> {
         let requester = Requester { ids: &caller.ids, superuser: caller.superuser };
         if matches!(op, Op::Exists | Op::GetData | Op::GetAcl) {
             // Older servers ask for no permission here.
-            let unchecked = op == Op::Exists && self.state.format() < SECOND;
+            let unchecked = op == Op::Exists && !self.state.has(Rule::ZkExistsPermission);
             let requester = Requester { superuser: requester.superuser || unchecked, ..requester };
             let answer = self.state.zk.logged_read(op, body, requester)?;
             budget.take(place as usize, answer.len()).ok_or(ErrorCode::ConnectionLoss)?;

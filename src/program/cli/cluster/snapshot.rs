@@ -29,6 +29,9 @@ use crate::view::server::{KEYRING_HEADER, RestoreReply, ServerRow};
 use crate::view::snapshot::{RestorePlan, SnapshotSummary, VerifiedSnapshot};
 use zeroize::Zeroizing;
 
+/// The format of `Rule::RestoresKeepTopics`. The command line does not build on `state`.
+const KEEPS_TOPICS_FORMAT: u32 = 4;
+
 /// Verbs of `orch snapshot`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -317,8 +320,9 @@ async fn restore(
 
 async fn has_older_servers(context: &Context) -> bool {
     let servers = context.client.json::<Page<ServerRow>>(ApiCall::get(["servers"])).await;
-    servers
-        .is_ok_and(|all| all.items.iter().any(|one| one.version.is_some() && one.format < Some(4)))
+    let is_older =
+        |one: &ServerRow| one.version.is_some() && one.format < Some(KEEPS_TOPICS_FORMAT);
+    servers.is_ok_and(|all| all.items.iter().any(is_older))
 }
 
 fn confirm(

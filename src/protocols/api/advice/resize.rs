@@ -183,7 +183,7 @@ mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
     use crate::model::time::Timestamp;
-    use crate::state::{Stamp, format};
+    use crate::state::Stamp;
 
     fn apply(state: &mut ClusterState, command: Command) -> bool {
         let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(5) };
@@ -196,7 +196,7 @@ mod tests {
                     registry: { username: ann, password: hush }\n";
         let spec = Arc::new(read(file, Format::Yaml).unwrap().remove(0));
         let (mut state, id) = (ClusterState::default(), spec.id());
-        assert!(apply(&mut state, Command::RaiseFormat { format: format::THIRD }));
+        assert!(apply(&mut state, Command::RaiseFormat { format: 3 }));
         assert!(apply(&mut state, Command::SubmitJob { spec, if_version: None }));
         let mut expected = (**state.job(&id).unwrap().spec()).clone();
         let task = expected.tasks[0].name.to_string();

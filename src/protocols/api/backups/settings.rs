@@ -25,7 +25,7 @@ use crate::rpc::backup::{RepositoryCredentials, WorkerTask};
 use crate::server::backups::BackupRepository;
 use crate::server::secrets::vault::VaultError;
 use crate::state::backups::BackupAction;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::view::backup::{BackupProject, BackupSettings, BackupWritten, PutBackup};
 
 pub(crate) const ROUTES: &[Route] = &[route!(put_backup, Write, Job, Project)];
@@ -164,11 +164,11 @@ pub(crate) async fn put_backup(
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
     let (id, catalog) = (id_of(name, &query)?, VolumeCatalog::read(&context).await?);
     let (spec, state) = (spec_of(&catalog, &caller, &id, &request.settings)?, &catalog.state);
-    if state.format() < FOURTH {
-        return Err(Problem::conflict(
-            "backups need format 4; upgrade all servers, see: orch help upgrade",
-        )
-        .into());
+    if !state.has(Rule::VolumeBackups) {
+        let format = Rule::VolumeBackups.format();
+        let detail =
+            format!("backups need format {format}; upgrade all servers, see: orch help upgrade");
+        return Err(Problem::conflict(detail).into());
     }
     state.check_backup(&id, &spec).map_err(Problem::from)?;
     require(

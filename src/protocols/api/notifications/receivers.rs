@@ -26,7 +26,7 @@ use crate::server::notifications::{
 };
 use crate::server::secrets::vault::VaultError;
 use crate::state::State as ClusterState;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::notifications::{NotificationChange, ReceiverQueue};
 use crate::view::Page;
 use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
@@ -147,10 +147,12 @@ async fn seal(
         return Err(Problem::too_large(format!("destination must have at most {max} bytes")));
     }
     let state = context.newest().await?.state;
-    if needs_format_4(destination) && state.format() < FOURTH {
-        return Err(Problem::conflict(
-            "PagerDuty, headers, templates and console_url need format 4; upgrade every server to this release (see `orch server ls -o wide`), then try again",
-        ));
+    if needs_format_4(destination) && !state.has(Rule::ReceiverOptions) {
+        return Err(Problem::conflict(format!(
+            "PagerDuty, headers, templates and console_url need format {}; upgrade every server \
+             to this release (see `orch server ls -o wide`), then try again",
+            Rule::ReceiverOptions.format()
+        )));
     }
     if let Some(known) = state.notifications().queue(id)
         && state.secrets().keys().contains(&known.receiver.sealed_by())

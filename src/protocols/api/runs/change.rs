@@ -25,7 +25,7 @@ use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
 use crate::model::workflow::{GateCondition, StepAction, StepCache};
 use crate::query::run;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
 use crate::state::{Command, Reply};
 
@@ -88,7 +88,7 @@ pub(crate) async fn start_run(
     let mut trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
     let state = context.newest().await?.state;
     // Below that format, no step is cached, and no run has a time.
-    if state.format() >= THIRD {
+    if state.has(Rule::RunTimes) {
         if ask.no_cache {
             trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
         }
@@ -121,7 +121,7 @@ pub(crate) async fn control_runs(
             return Err(Problem::invalid("now: applies to cancel only; remove it").into());
         }
         // Format 2 has no cleanup.
-        "cancel" if ask.now && context.newest().await?.state.format() >= THIRD => {
+        "cancel" if ask.now && context.newest().await?.state.has(Rule::CleanupSteps) => {
             RunVerb::CancelNow
         }
         "pause" => RunVerb::Pause,

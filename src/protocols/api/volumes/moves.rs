@@ -19,7 +19,7 @@ use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
 use crate::planner::volume_moves::{check_fit, drained_volumes};
 use crate::query::volume_move as query;
 use crate::server::{MoveInspection, inspect_move};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::volumes::MoveChange;
 use crate::state::{Reply, State as ClusterState};
 use crate::view::query::WriteHeaders;
@@ -49,12 +49,13 @@ fn parse_bandwidth(text: &str) -> Result<u64, Problem> {
 }
 
 fn require_records(state: &ClusterState) -> Result<(), Problem> {
-    if state.format() >= FOURTH {
+    if state.has(Rule::VolumeRecords) {
         return Ok(());
     }
-    Err(Problem::conflict(
-        "moving volumes needs format 4; upgrade all servers, see: orch help upgrade",
-    ))
+    Err(Problem::conflict(format!(
+        "moving volumes needs format {}; upgrade all servers, see: orch help upgrade",
+        Rule::VolumeRecords.format()
+    )))
 }
 
 fn plan_of(

@@ -24,7 +24,7 @@ use crate::model::volume_move::InactiveStatus;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::server::found_volume;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, VolumeChange};
 use crate::view::query::WriteHeaders;
 use crate::view::volume::{
@@ -168,7 +168,7 @@ impl VolumeTarget {
         let other = nodes.iter().find(|other| ***other != self.node.name);
         let is_used = !self.catalog.users(&self.volume, &self.node.name).is_empty();
         let other = other.filter(|_| !is_used && state.lost_copies(&id).is_empty())?;
-        let until = if state.format() < FOURTH {
+        let until = if !state.has(Rule::VolumeRecords) {
             "they are purged"
         } else {
             "their constraints say otherwise"
@@ -225,7 +225,7 @@ impl VolumeTarget {
                 replaced,
                 warning: self.placement_warning(),
             },
-            has_record: self.catalog.state.format() >= FOURTH && self.volume.job.is_empty(),
+            has_record: self.catalog.state.has(Rule::VolumeRecords) && self.volume.job.is_empty(),
             is_process: self.volume.process,
             node: self.node,
             project: self.project,
@@ -325,7 +325,7 @@ pub(crate) async fn remove_volume(
         .into());
     }
     let is_inactive = catalog.state.volumes().inactive_copy(&node, &id.copy(copy.number)).is_some();
-    if is_inactive || (catalog.state.format() >= FOURTH && volume.job.is_empty()) {
+    if is_inactive || (catalog.state.has(Rule::VolumeRecords) && volume.job.is_empty()) {
         context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
     }
     Ok(StatusCode::NO_CONTENT)

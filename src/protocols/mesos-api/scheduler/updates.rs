@@ -168,7 +168,7 @@ mod tests {
     use crate::jobfile::{Format, read};
     use crate::model::node::{Node, NodeState};
     use crate::state::frameworks::{FrameworkChange, TaskLaunch};
-    use crate::state::{Command, Reply, Stamp, format};
+    use crate::state::{Command, Reply, Stamp};
 
     #[test]
     fn unacknowledged_updates_are_bounded_and_repeated_less_and_less() {
@@ -178,7 +178,7 @@ mod tests {
         };
         let mut node = Node::example("n1").spec;
         node.resources = node.resources.times(1000);
-        apply(Command::RaiseFormat { format: format::THIRD });
+        apply(Command::RaiseFormat { format: 3 });
         apply(Command::RegisterNode { spec: node.clone() });
         let (id, project, info) = Default::default();
         let subscribed = apply(FrameworkChange::Subscribe { id, project, info }.into());

@@ -21,7 +21,7 @@ use crate::model::subject;
 use crate::model::time::Timestamp;
 use crate::model::topic::{TopicErrorKind, TopicId, TopicRight};
 use crate::state::State;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::topics::{PutMode, Subscription, Topic, TopicChange};
 
 const PAGE_ITEMS: usize = 256;
@@ -262,7 +262,8 @@ impl ApiCall<'_> {
         if self.state.topics().overlapping(&id, &spec).is_some() {
             return Err(ApiError::new(400, 10065, "subjects overlap with an existing stream"));
         }
-        if spec.metadata.contains_key(config::ALLOW_DIRECT) && self.state.format() < FOURTH {
+        if spec.metadata.contains_key(config::ALLOW_DIRECT) && !self.state.has(Rule::JetStreamRules)
+        {
             return Err(ApiError::invalid(
                 "allow_direct: needs a newer release; upgrade every server",
             ));

@@ -14,7 +14,7 @@ use crate::consensus::View;
 use crate::env::Env;
 use crate::limits::ZK_HELD_BYTES_MAX;
 use crate::migrate::zookeeper::link::LiveSource;
-use crate::state::format::SECOND;
+use crate::state::format::Rule;
 use crate::state::znodes::{TreeComparison, ZkImport};
 use crate::zookeeper::observer::ids;
 
@@ -93,7 +93,7 @@ pub(super) async fn compare(
     fresh.follow_to(target).await.map_err(said)?;
     let fresh = fresh.finish().await.map_err(said)?;
     // Servers of release 0.1.0 can't correct the copy.
-    let corrects = view.state.format() >= SECOND;
+    let corrects = view.state.has(Rule::ZkCorrections);
     let outcome = env.offload.run(move || {
         if corrects {
             import.tree.compare(&fresh.tree)

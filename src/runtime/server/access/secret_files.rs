@@ -12,7 +12,7 @@ use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::state::Command;
 use crate::state::access::AccessChange;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new cluster may take to reach its format before that is reported.
@@ -39,7 +39,7 @@ impl Controller for SecretFilesController {
                 return Ok(());
             }
             let raised =
-                async { views.wait_for(|view| view.state.format() >= THIRD).await.is_ok() };
+                async { views.wait_for(|view| view.state.has(Rule::DeclaredAccess)).await.is_ok() };
             let _ = tokio::time::timeout(FORMAT_TIMEOUT, raised).await;
             let (mut logged, mut pruned) = (None, Instant::now());
             loop {

@@ -29,6 +29,7 @@ use crate::rpc::v1::from_agent;
 use crate::rpc::v1::to_agent::Message;
 use crate::rpc::{digest, v1};
 use crate::state::Command;
+use crate::state::format::Rule;
 use crate::state::query::prefetch;
 
 /// The messages for the agent, until the stream is ended with a status.
@@ -362,7 +363,7 @@ impl AgentReader {
         fault.truncate(fault.floor_char_boundary(MESSAGE_BYTES_MAX));
         let state = self.inner.consensus.views().borrow().state.clone();
         let Some(node) = state.node(&self.node) else { return };
-        if state.format() < crate::state::format::FOURTH
+        if !state.has(Rule::NodeFaults)
             || node.fault.as_ref().map_or("", |known| &known.message) == fault
             || self.fault_proposal.as_ref().is_some_and(|task| !task.is_finished())
         {
@@ -378,10 +379,10 @@ impl AgentReader {
 
     fn propose(&self, mut proposal: ReportBatch) -> InFlight {
         let format = self.inner.consensus.views().borrow().state.format();
-        if format < crate::state::format::FOURTH {
+        if !Rule::ReportKinds.applies_at(format) {
             proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_3);
         }
-        if format < crate::state::format::THIRD {
+        if !Rule::TaskDetails.applies_at(format) {
             proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_2);
         }
         let ReportBatch { reports, ack } = proposal;

@@ -21,7 +21,7 @@ use crate::model::alert::{
 use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::alerts::AlertChange;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::{Command, State};
 
 /// The time between two evaluations of a built-in rule.
@@ -81,7 +81,7 @@ impl AlertController {
         loop {
             sleep(BUILTIN_INTERVAL).await;
             let (state, now) = (self.state(), self.consensus.state_time());
-            if state.format() < THIRD {
+            if !state.has(Rule::Alerts) {
                 continue;
             }
             let table = state.alerts();

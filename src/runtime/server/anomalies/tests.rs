@@ -16,7 +16,6 @@ use crate::series::names::{
 };
 use crate::series::promql::{Query, QueryData, QueryResult, QuerySteps};
 use crate::series::{GRID_MS, SampleBatch, SampleGroup, SeriesStore};
-use crate::state::format::THIRD;
 use crate::state::{Command, Event, Placement, Placements, Stamp, State};
 use crate::view::anomaly::sentence;
 
@@ -74,7 +73,7 @@ impl Cluster {
         };
         let example = Node::example("n1");
         let (node, agent_id) = (example.name.clone(), example.agent_id);
-        cluster.apply(Command::RaiseFormat { format: THIRD });
+        cluster.apply(Command::RaiseFormat { format: 3 });
         cluster.apply(Command::RegisterNode { spec: example.spec });
         cluster.submit(3);
         let mut rows = Placements::default();

@@ -9,7 +9,7 @@ use crate::model::name::{AllocId, JobId, PortName};
 use crate::model::node::NodeState;
 use crate::rpc;
 use crate::rpc::v1;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::{Event, Job, State};
 
 /// The approximate size of a replica in a message, in bytes.
@@ -160,7 +160,7 @@ fn canaries(state: &State, job: &Job) -> Option<(u64, u16)> {
     };
     // While canaries are missing, each one gets no more than a replica does.
     let ready = state.available_now(&own.job, job);
-    let is_short = own.active() && state.format() >= FOURTH && ready < state.set_size(job);
+    let is_short = own.active() && state.has(Rule::GrowingCanaries) && ready < state.set_size(job);
     let fair = (1000 * ready).div_ceil(job.replicas().max(1)).clamp(1, 1000) as u16;
     Some((own.version, if is_short { share.min(fair) } else { share }))
 }

@@ -25,7 +25,7 @@ use crate::model::name::NodeName;
 use crate::rpc::v1::networks_server::NetworksServer;
 use crate::rpc::{self, v1};
 use crate::state::Command;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::networks::{AnnouncedTunnel, NetworkChange};
 
 /// The shortest pause between two rounds, so that changes are sent together.
@@ -74,7 +74,7 @@ impl Controller for NetworkService {
             let shared = Arc::new(TermHub { term: context.term, ..TermHub::default() });
             let _ended = shared.ended.clone().drop_guard();
             let (mut views, mut events) = (consensus.views(), consensus.event_views());
-            if views.wait_for(|view| view.state.format() >= THIRD).await.is_err() {
+            if views.wait_for(|view| view.state.has(Rule::ClusterNetworks)).await.is_err() {
                 return Ok(());
             }
             let state = views.borrow().state.clone();

@@ -9,12 +9,12 @@ use crate::model::cluster_network::AddressBlock;
 use crate::model::name::JobId;
 use crate::model::node::NodeState;
 use crate::state::State;
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::networks::NetworkEdit;
 
 /// Addresses for those of `jobs` that can have one now.
 pub(super) fn assign(state: &State, jobs: &BTreeSet<JobId>) -> Vec<NetworkEdit> {
-    if jobs.is_empty() || state.format() < FOURTH {
+    if jobs.is_empty() || !state.has(Rule::ServiceAddresses) {
         return Vec::new();
     }
     let has_older_agent =

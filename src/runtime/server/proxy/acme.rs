@@ -29,7 +29,7 @@ use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::certificate::AcmeConfig;
 use crate::state::certificates::CertificateChange;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 
 /// Interval at which all host names are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ impl Controller for AcmeClient {
             loop {
                 let state = views.borrow_and_update().state.clone();
                 let (table, directory) = (state.certificates(), self.config.directory.as_str());
-                let keeps_orders = state.format() >= THIRD;
+                let keeps_orders = state.has(Rule::AcmeOrders);
                 if keeps_orders && table.directory() != Some(directory) {
                     worker.change(CertificateChange::SetDirectory(directory.to_owned())).await?;
                     continue;

@@ -18,7 +18,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::proxy::{ProxyRecord, ProxyStatus};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::proxies::ProxyChange;
 use crate::state::{Command, Request, State};
 
@@ -141,7 +141,7 @@ impl Controller for ProxyTracker {
                 let changes = self.proxies.changes(&state, INTERVAL * rounds >= LOST_AFTER);
                 let requests: Vec<Request> =
                     changes.into_iter().map(|one| Command::from(one).into()).collect();
-                if state.format() >= FOURTH
+                if state.has(Rule::ProxyRecords)
                     && !requests.is_empty()
                     && let Err(error) =
                         self.consensus.propose_in_term(context.term, &requests).await

@@ -15,7 +15,7 @@ use crate::model::image::ImageUpdate;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::secret::SecretId;
-use crate::state::format::{self, FORMAT, SECOND};
+use crate::state::format::{self, FORMAT, Rule};
 use crate::state::frameworks::FrameworkChange;
 use crate::state::marathon::{JobWrite, MarathonChange};
 use crate::state::policies::PolicyChange;
@@ -164,7 +164,7 @@ pub async fn check_exists(
     caller: &Caller,
     name: &ProjectName,
 ) -> Result<(), Problem> {
-    let exists = |state: &State| state.format() < SECOND || state.projects().get(name).is_some();
+    let exists = |state: &State| !state.has(Rule::Projects) || state.projects().get(name).is_some();
     if exists(&context.consensus.views().borrow().state) {
         return Ok(());
     }

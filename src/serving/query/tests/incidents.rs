@@ -4,7 +4,6 @@ use crate::limits::INCIDENT_QUIET_MS;
 use crate::model::allocation::TaskPhase;
 use crate::model::incident::ExitRecord;
 use crate::query::tests::*;
-use crate::state::format::{SECOND, THIRD};
 use crate::view::event::EventRow;
 use crate::view::job::JobStatus;
 
@@ -67,7 +66,7 @@ impl Cluster {
 
 #[test]
 fn a_job_that_runs_again_remembers_until_it_has_been_quiet() {
-    let (mut cluster, id) = running(THIRD);
+    let (mut cluster, id) = running(3);
     (0..14).for_each(|_| cluster.crash(1, "exit code 1", AllocStatus::Running));
     let status = cluster.status_of(&id);
     let summary = "restarted 14 times in 8 minutes; last: exit code 1";
@@ -92,7 +91,7 @@ fn a_job_that_runs_again_remembers_until_it_has_been_quiet() {
 
 #[test]
 fn counts_survive_merged_reports_and_the_placement() {
-    let (mut cluster, id) = running(THIRD);
+    let (mut cluster, id) = running(3);
     cluster.crash(6, "out of memory", AllocStatus::Running);
     assert_eq!(cluster.failures_with("memory").len(), 4);
     assert_eq!(cluster.failures_with("2 more").len(), 1);
@@ -116,7 +115,7 @@ fn counts_survive_merged_reports_and_the_placement() {
 
 #[test]
 fn restarts_on_an_older_agent_count_from_format_3_on() {
-    for (format, expected) in [(SECOND, ""), (THIRD, "restarted once; last: exit code 9")] {
+    for (format, expected) in [(2, ""), (3, "restarted once; last: exit code 9")] {
         let (mut cluster, id) = running(format);
         cluster.report_task(AllocStatus::Running, |task| {
             (task.restarts, task.exit_code) = (1, Some(9))
@@ -127,7 +126,7 @@ fn restarts_on_an_older_agent_count_from_format_3_on() {
 
 #[test]
 fn a_failed_scrape_is_a_warning_while_it_lasts() {
-    let (mut cluster, id) = running(THIRD);
+    let (mut cluster, id) = running(3);
     cluster.report_task(AllocStatus::Running, |task| {
         (task.phase, task.scrape_error) = (TaskPhase::Running, "answered 404".into())
     });
@@ -142,7 +141,7 @@ fn a_failed_scrape_is_a_warning_while_it_lasts() {
 
 #[test]
 fn a_replica_that_is_being_stopped_is_not_shown_as_running() {
-    let (mut cluster, job) = running(THIRD);
+    let (mut cluster, job) = running(3);
     cluster.apply(Command::StopJob { job, purge: false });
     cluster.report(AllocStatus::Running, Health::Unknown, "");
     let last = event::row(cluster.state.events_after(0).unwrap().last().unwrap());
@@ -151,7 +150,7 @@ fn a_replica_that_is_being_stopped_is_not_shown_as_running() {
 
 #[test]
 fn killed_child_processes_are_failures_without_an_exit() {
-    let (mut cluster, id) = running(THIRD);
+    let (mut cluster, id) = running(3);
     let kill = |cluster: &mut Cluster| {
         cluster.now = cluster.now + Millis::from_secs(15);
         let now = cluster.now;

@@ -51,7 +51,7 @@ pub fn fill(script: &str, scope: &dyn Scope) -> Result<RenderedScript, Expressio
             Ok(value)
         }
     };
-    if scope.is_format_2() {
+    if scope.is_legacy() {
         return format_2::replace(script, value_of);
     }
     let pieces = text::pieces(script)?;

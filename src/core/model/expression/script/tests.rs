@@ -280,7 +280,7 @@ impl Scope for Format2 {
         Some("a b".into())
     }
 
-    fn is_format_2(&self) -> bool {
+    fn is_legacy(&self) -> bool {
         true
     }
 }

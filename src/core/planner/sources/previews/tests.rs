@@ -7,7 +7,6 @@ use crate::model::expose::{HostPattern, ServicePort};
 use crate::model::name::ProjectName;
 use crate::model::preview::{PreviewSpec, project_name, separate_routes};
 use crate::model::time::Millis;
-use crate::state::format::THIRD;
 use crate::state::projects::ProjectChange;
 use crate::state::sources::{SourceAction, SyncFence, SyncStep};
 use crate::state::{Command, Stamp};
@@ -41,7 +40,7 @@ impl Fixture {
     /// With a preview of `pr/1`.
     fn start() -> Self {
         let mut fixture = Self { state: State::default(), now: Timestamp(1) };
-        assert!(fixture.apply(Command::RaiseFormat { format: THIRD }));
+        assert!(fixture.apply(Command::RaiseFormat { format: 3 }));
         assert!(fixture.apply(put("").on(&parent())));
         assert_eq!(fixture.poll("main=a other=a pr/1=a"), "pr/1");
         fixture

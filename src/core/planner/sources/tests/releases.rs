@@ -3,7 +3,6 @@
 use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus};
 use crate::model::source::SourceEvent;
-use crate::state::format::FOURTH;
 use crate::state::runs::RunChange;
 use crate::state::{Placement, Placements};
 
@@ -15,7 +14,7 @@ const IDLE: &str = "{ job: a, image: x, replicas: 0 }";
 
 fn fixture() -> Fixture {
     let mut f = Fixture::new(true);
-    f.apply(Command::RaiseFormat { format: FOURTH }).unwrap();
+    f.apply(Command::RaiseFormat { format: 4 }).unwrap();
     f.apply(Command::RegisterNode { spec: crate::model::node::Node::example("n1").spec }).unwrap();
     let spec = SourceSpec { prune: true, notify: "url".parse().ok(), ..SourceSpec::default() };
     f.act(SourceAction::Put(spec.into()));

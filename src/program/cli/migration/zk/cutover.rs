@@ -44,7 +44,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The bounds of the default of `--reconnect-wait`.
 const RECONNECT_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30));
-/// The first log format with `--session-grace`.
+/// The format of `Rule::ZkImportOrigin`, which `--session-grace` needs. The command line does not
+/// build on `state`.
 const GRACE_FORMAT: u32 = 3;
 
 /// Flags of `orch zk migrate cutover`.

@@ -13,7 +13,7 @@ use crate::jetstream::fields::Fields;
 use crate::jetstream::wire;
 use crate::model::topic::{StartAt, SubscriptionId, SubscriptionSpec, TopicRetention};
 use crate::push_index::{DELIVER_SUBJECT, PushConsumer};
-use crate::state::format::FOURTH;
+use crate::state::format::Rule;
 use crate::state::topics::{PutMode, Subscription, SubscriptionConflict, Topic, TopicChange};
 
 impl ApiCall<'_> {
@@ -132,7 +132,7 @@ impl ApiCall<'_> {
                 }
             };
         }
-        spec.is_jetstream |= self.state.format() >= FOURTH;
+        spec.is_jetstream |= self.state.has(Rule::JetStreamRules);
         // One of format 3 gets JetStream's rules when it is created again.
         let is_same = old.map(|old| {
             SubscriptionSpec { is_jetstream: spec.is_jetstream, ..(*old).clone() } == spec

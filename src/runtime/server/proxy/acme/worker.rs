@@ -15,7 +15,7 @@ use crate::model::certificate::{AcmeConfig, AcmeOrder, IssuanceFailure};
 use crate::model::expose::HostPattern;
 use crate::model::time::Timestamp;
 use crate::state::certificates::CertificateChange;
-use crate::state::format::THIRD;
+use crate::state::format::Rule;
 use crate::state::{Command, State};
 
 /// What the tasks of one leader share.
@@ -75,7 +75,7 @@ impl AcmeWorker {
         host: &HostPattern,
         mut order: Option<AcmeOrder>,
     ) -> Result<(), ProposeError> {
-        if self.state().format() >= THIRD {
+        if self.state().has(Rule::AcmeOrders) {
             self.change(CertificateChange::SetOrder(host.clone(), order.take())).await?;
         }
         {

@@ -14,7 +14,7 @@ use crate::state::proxies::ProxyChange;
 
 fn scenario(nodes: &[&str]) -> Scenario {
     let mut s = Scenario::new(nodes);
-    s.apply(Command::RaiseFormat { format: crate::state::format::FOURTH });
+    s.apply(Command::RaiseFormat { format: 4 });
     s
 }
 

@@ -1,0 +1,324 @@
+//! The rules that formats have added, each with its first format.
+//!
+//! Code asks for a rule, never for a format's number. A released rule never moves to another
+//! format, since old logs have to be applied as they were.
+
+/// Defines [`Rule`] from the rules of each format.
+macro_rules! rules {
+    ($($format:literal => { $($(#[$doc:meta])+ $rule:ident,)+ })+) => {
+        /// A behaviour that holds from one format of the state on.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Rule {
+            $($($(#[$doc])+ $rule,)+)+
+        }
+
+        impl Rule {
+            /// All rules, the oldest first.
+            pub const ALL: &[Self] = &[$($(Self::$rule,)+)+];
+
+            /// The first format in which the rule holds.
+            pub const fn format(self) -> u32 {
+                match self {
+                    $($(Self::$rule)|+ => $format,)+
+                }
+            }
+        }
+    };
+}
+
+impl Rule {
+    /// Whether the rule holds in a cluster of this format.
+    pub const fn applies_at(self, format: u32) -> bool {
+        format >= self.format()
+    }
+}
+
+rules! {
+    // Release 0.2.0.
+    2 => {
+        /// A job can need other jobs, and can have options of tasks, reservations beside limits,
+        /// and the other keys that `JobSpec::needs_format_2` lists.
+        JobKeysOfFormat2,
+        /// An adopted allocation keeps the ID of its Mesos task.
+        AdoptedMesosTasks,
+        /// A large request is written in parts, so that ZooKeeper's requests can have any size.
+        RequestsInParts,
+        /// ZooKeeper's clients can log in by SASL.
+        ZkSasl,
+        /// ZooKeeper's `exists` needs a permission of the znode's ACL.
+        ZkExistsPermission,
+        /// An import accepts all names and digests that ensembles have.
+        ZkEnsembleData,
+        /// The comparison of an imported copy with its source corrects the copy.
+        ZkCorrections,
+        /// The state stores tokens and the certificates of members.
+        Access,
+        /// The state stores custom roles, their bindings, and issuers.
+        CustomRoles,
+        /// The state stores secrets.
+        Secrets,
+        /// The state stores the certificates of exposed host names.
+        Certificates,
+        /// The state stores projects, and a job has to be accepted by its project.
+        Projects,
+        /// The state stores policies.
+        Policies,
+        /// Variables have layers.
+        VariableLayers,
+        /// A variable keeps its earlier revisions, also when it is deleted.
+        VariableRevisions,
+        /// Workflows have runs.
+        Workflows,
+        /// The servers can serve Marathon's API.
+        MarathonApi,
+    }
+    // Release 0.3.0.
+    3 => {
+        /// A job can have the keys that `JobSpec::needs_format_3` lists, among them
+        /// `max_unavailable` and `max_surge`, checks with `unhealthy_after` or any port, `fetch`,
+        /// `scratch`, shared networks of tasks, volumes of processes, shares and models of GPUs,
+        /// `avoid`, `gang`, strict needs of steps, and webhooks from secrets.
+        JobKeysOfFormat3,
+        /// The work of a log entry is bounded, and the rest waits in a backlog.
+        BoundedWork,
+        /// Cluster time can be set, and a restore shifts the times of a snapshot that is ahead.
+        SettableTime,
+        /// A reason is stored as a value, not as a text.
+        ReasonValues,
+        /// Requests and the jobs that steps start carry their trace.
+        Traces,
+        /// A snapshot has each version of a workflow, and each specification of its attempts, once.
+        SharedSnapshotWorkflows,
+        /// The state records when a snapshot of the whole cluster was saved.
+        SnapshotRecords,
+        /// The snapshot of one project has the state of its workflows.
+        WorkflowsInProjectSnapshots,
+        /// A refused restore keeps the uploaded snapshot.
+        KeptUploads,
+        /// A restore leaves out the tokens of another cluster's servers, and those that earlier
+        /// restores have added are revoked.
+        NoForeignServerTokens,
+        /// A restore ends ZooKeeper's sessions, or keeps its tree.
+        ZkRestores,
+        /// An imported tree has its origin, the settings of its source, and a grace period for its
+        /// sessions.
+        ZkImportOrigin,
+        /// An import keeps the system znodes as its source has them.
+        ZkImportedSystemNodes,
+        /// Members can be admitted by a shared secret, and a token can be declared in a file.
+        DeclaredAccess,
+        /// Roles and tokens can have `engine:job`, `overcommit:job`, and the permissions on alerts
+        /// and topics.
+        FinerPermissions,
+        /// An issuer can have a `groups_separator`.
+        GroupsSeparator,
+        /// A policy can have the rule `forbid`.
+        ForbidPolicies,
+        /// In a cluster with tokens, the names that projects could share have owners.
+        NameOwners,
+        /// A project can be created from a template.
+        ProjectTemplates,
+        /// A layer of variables can be reserved.
+        LayerReservations,
+        /// The variables that steps need are checked when their job is submitted, and when a
+        /// variable changes.
+        CheckedStepVariables,
+        /// In a project with a quota or defaults, Compose services get the reservations of job
+        /// files.
+        ComposeReservations,
+        /// The state stores ACME's directory and the open orders.
+        AcmeOrders,
+        /// The number of a job's routes is limited.
+        RouteLimit,
+        /// A host name has HTTP routes or TLS passthrough, never both.
+        ExclusivePassthrough,
+        /// A port can share its place on the proxies or wait for it, and its routes can have rules.
+        RouteSharing,
+        /// Images are pinned, and their checks are used.
+        PinnedImages,
+        /// A purge removes the anonymous volumes of a Compose service.
+        AnonymousVolumes,
+        /// A job with `restart` under `depends_on` restarts after an update of that dependency.
+        DependencyRestarts,
+        /// Agents' reports of a task have its image, exits, usage, question, and the failures of
+        /// its checks and scrapes.
+        TaskDetails,
+        /// The exits and restarts of tasks are recorded, and make incidents.
+        Incidents,
+        /// A deployment can have steps with checks.
+        DeploymentChecks,
+        /// A failed deployment notices a secret that was changed since the version to revert to.
+        SecretsInReverts,
+        /// CPU and memory of a running job can be changed.
+        Resizing,
+        /// The state stores the decisions of autoscaling.
+        Autoscaling,
+        /// The state stores pools of nodes.
+        Pools,
+        /// The state stores alerts and their rules.
+        Alerts,
+        /// The state stores anomalies.
+        Anomalies,
+        /// The state stores receivers, silences, and pending notifications.
+        Notifications,
+        /// The state stores cluster networks.
+        ClusterNetworks,
+        /// The state stores Mesos' frameworks.
+        Frameworks,
+        /// The servers can publish themselves as Mesos' masters in ZooKeeper's tree.
+        MesosMasters,
+        /// The state stores sources, which can have roles.
+        Sources,
+        /// The state stores topics, and projects have a quota for messages.
+        Topics,
+        /// The cells of a run and of a project, the runs that are kept or that start each other,
+        /// and the texts in them are bounded.
+        BoundedRuns,
+        /// Expressions convert texts, read lists item by item, are quoted by their position in a
+        /// script, and are filled into `working_dir`, `artifacts` and the values of a matrix, which
+        /// is only evaluated if the step's condition holds.
+        RevisedExpressions,
+        /// Cleanup steps run after a cancel or a timeout.
+        CleanupSteps,
+        /// An attempt that succeeds after its timeout has failed.
+        StrictTimeouts,
+        /// An attempt that writes an output that its step does not declare gets a remark.
+        UndeclaredOutputs,
+        /// Later steps also get the artifacts of failed attempts.
+        FailedArtifacts,
+        /// Artifacts name their step, and replace those of the steps that it needs.
+        OrderedArtifacts,
+        /// A concurrency group keeps the lowest limit of its cells, and gives no place to a paused
+        /// run.
+        StrictConcurrencyGroups,
+        /// A gate that is rejected fails, whatever its `otherwise` says.
+        RejectedGates,
+        /// A signal that comes before its gate is kept for it.
+        EarlySignals,
+        /// Steps that start the same batch job take turns.
+        BatchJobTurns,
+        /// A step only takes the result of the very run or version that it has started.
+        OwnChildren,
+        /// `set` of a step takes replicas as a text, and refuses keys that are unknown or that
+        /// something else sets.
+        CheckedSet,
+        /// The retry of a run is refused if the run could not start, or would overlap another.
+        CheckedRetries,
+        /// The retry of a step keeps the cells that have succeeded.
+        ContinuedRetries,
+        /// Every run has a time, in the zone of its schedule if it has one.
+        RunTimes,
+        /// A schedule records the first time that it has missed, and can be backfilled.
+        Backfills,
+        /// A variable of any layer fires triggers.
+        LayerTriggers,
+        /// A run that a webhook starts follows the `overlap` of its trigger.
+        WebhookOverlap,
+        /// A trigger whose run is refused leaves a failed run with the reason.
+        RefusedTriggers,
+        /// The results of steps can be cached.
+        StepCache,
+        /// What attempts spend is counted against budgets.
+        Budgets,
+    }
+    // Release 0.4.0.
+    4 => {
+        /// A job can have the keys that `JobSpec::needs_format_4` lists, among them triggers with
+        /// `all_of`, `default_working_dir`, `metrics.job`, the keys of volumes, `prefix_redirects`
+        /// and `allow_preflight`.
+        JobKeysOfFormat4,
+        /// Runs and new variables keep long whole numbers exact.
+        ExactLongNumbers,
+        /// A refusal keeps its reason as a value.
+        RefusalReasons,
+        /// Agents' reports have the kinds of their messages and errors.
+        ReportKinds,
+        /// The state stores the fault that a node reports of its host.
+        NodeFaults,
+        /// An idempotency key belongs to the caller that has used it first.
+        KeyOwners,
+        /// Each project has a share of the cluster's limits.
+        LimitShares,
+        /// The last events of a project are kept when those of others would displace them.
+        OlderEvents,
+        /// The end of a deleted project is recorded, so that a new one of its name sees none of its
+        /// history.
+        DeletedProjects,
+        /// A job has to be shared before another project can call it for `auth.forward`.
+        SharedAuthJobs,
+        /// Roles of format 2 gain the permissions of [`Self::FinerPermissions`].
+        RoleExtension,
+        /// A snapshot has each alert once.
+        SharedSnapshotAlerts,
+        /// A restore keeps topics, unless it is asked to replace them.
+        RestoresKeepTopics,
+        /// A restore keeps the progress of schedules, and what budgets have spent.
+        RestoresKeepProgress,
+        /// A restore keeps what the agents have last said about their nodes.
+        RestoresKeepNodeSpecs,
+        /// Volumes have records, which decide where their replicas and steps run, and they can be
+        /// moved.
+        VolumeRecords,
+        /// Volumes can be backed up on a schedule.
+        VolumeBackups,
+        /// The state has a record of each proxy.
+        ProxyRecords,
+        /// A service in a cluster network can have an address of its own.
+        ServiceAddresses,
+        /// A lost node loses its key for cluster networks, and announces it again when it returns.
+        LostNodeKeys,
+        /// The number of canaries grows with their share of the traffic.
+        GrowingCanaries,
+        /// The checks of a deployment can fail while it is paused.
+        PausedChecks,
+        /// A decision of autoscaling says which measurements are missing.
+        ScalingGaps,
+        /// A receiver can be PagerDuty, or have headers, templates or a `console_url`.
+        ReceiverOptions,
+        /// Receivers and silences can have filters, and a silence can start later or name no alert.
+        NotificationFilters,
+        /// Each receiver decides for itself whether an alert is inhibited.
+        InhibitionByReceiver,
+        /// A mail that has reached only some recipients is recorded with the others.
+        PartialDeliveries,
+        /// A framework can be updated.
+        FrameworkUpdates,
+        /// The tasks of a framework wait for a lost node.
+        FrameworkTasksWait,
+        /// A source has releases with their runs, results and deployed values, and rolls back to a
+        /// healthy one.
+        Releases,
+        /// A sync can wait for running work.
+        WaitingSyncs,
+        /// A source records its maker, and is suspended when that is revoked.
+        SourceMakers,
+        /// A source can have the settings that `SourceSpec::needs_format_4` lists, and its syncs
+        /// record the files that define something.
+        SourceOptions,
+        /// A topic charges the quota of the project that acts, and follows JetStream's rules of
+        /// retention.
+        RevisedTopics,
+        /// The cluster's limits for topics and messages are shared among projects, and that for
+        /// messages can be set.
+        TopicLimits,
+        /// A topic counts the messages that it has refused.
+        RefusedMessages,
+        /// The dead letters of a subscription can be discarded.
+        DiscardedDeadLetters,
+        /// Streams and consumers can have JetStream's settings, and consumers follow its rules.
+        JetStreamRules,
+        /// Events and messages pass the time of a run on to the runs that they start.
+        PassedTimes,
+        /// A step notices that the run that it has started has skipped an approval.
+        SkippedApprovals,
+        /// A learned estimate is bounded by the budgets, and is dropped when its step changes.
+        BoundedEstimates,
+        /// Some failed runs and attempts are kept beyond the limits for old ones.
+        OlderFailedRuns,
+    }
+    // Release 0.5.0.
+    5 => {
+        /// The state stores what each agent and proxy says that it can do.
+        Capabilities,
+    }
+}
