@@ -333,6 +333,39 @@ fn what_must_be_absent_is_absent() {
     none(&faults);
 }
 
+/// `model` is exempt: it says what a value contains, and does not build on `state`.
+#[test]
+fn conditions_on_a_format_name_their_rule() {
+    let mut faults = Vec::new();
+    for file in sources().iter().filter(|file| !file.is_test && file.package != "model") {
+        for (line, code) in file.code.lines().enumerate() {
+            if compares_format_with_number(code) {
+                let path = file.path.display();
+                faults.push(format!("{path}:{}: use a Rule, not a format's number", line + 1));
+            }
+        }
+    }
+    none(&faults);
+    for code in ["if state.format() >= 4 {", "f(saved_format < Some(3))", "2 == self.format,"] {
+        assert!(compares_format_with_number(code), "{code}");
+    }
+}
+
+/// Relies on rustfmt's spaces around operators.
+fn compares_format_with_number(code: &str) -> bool {
+    let is_format = |word: &str| word.trim_end_matches(['(', ')', ',', ';']).ends_with("format");
+    let is_number = |word: &str| {
+        let word = word.trim_start_matches("Some");
+        word.trim_matches(['(', ')', ',', ';']).parse::<u32>().is_ok()
+    };
+    let words: Vec<_> = code.split_whitespace().collect();
+    words.windows(3).any(|three| {
+        ["<", "<=", "==", "!=", ">=", ">"].contains(&three[1])
+            && ((is_format(three[0]) && is_number(three[2]))
+                || (is_number(three[0]) && is_format(three[2])))
+    })
+}
+
 #[test]
 fn files_are_short_and_say_what_they_are() {
     let mut faults = Vec::new();

@@ -14,7 +14,6 @@ use orch::series::{
 };
 use orch::server::alerts::{RuleEvaluator, RuleSource, read_rule_file};
 use orch::state::alerts::AlertChange;
-use orch::state::format::THIRD;
 use orch::state::{Command, Stamp, State};
 
 /// Milliseconds of a minute of the test.
@@ -69,7 +68,7 @@ impl RuleHarness {
             _dir: dir,
         };
         this.apply(Command::FoundCluster { cluster_id: 1 });
-        this.apply(Command::RaiseFormat { format: THIRD });
+        this.apply(Command::RaiseFormat { format: 3 });
         this.put(text);
         this
     }

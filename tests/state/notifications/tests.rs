@@ -7,7 +7,6 @@ use crate::limits::{NOTIFICATION_ALERTS_MAX, RECEIVER_RESOLVED_MAX};
 use crate::model::alert::{Alert, AlertId};
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind, Silence};
 use crate::model::time::{Millis, Timestamp};
-use crate::state::format::FOURTH;
 use crate::testing;
 use crate::{Command, Stamp, State, snapshot};
 
@@ -50,7 +49,7 @@ impl Fixture {
             repeat_interval: Millis::from_secs(1000),
         }));
         let mut fixture = Self(State::default());
-        fixture.0.apply(stamp(0), &Command::RaiseFormat { format: FOURTH }.into()).reply.unwrap();
+        fixture.0.apply(stamp(0), &Command::RaiseFormat { format: 4 }.into()).reply.unwrap();
         fixture.apply(0, put);
         fixture
     }

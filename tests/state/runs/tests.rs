@@ -28,7 +28,7 @@ use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::{Millis, Timestamp};
-use crate::state::format::{FORMAT, SECOND, THIRD};
+use crate::state::format::FORMAT;
 use crate::state::{
     ApplyOutcome, Command, Placement, Placements, RejectedCode, Reply, Stamp, State, snapshot,
     testing,

@@ -394,7 +394,7 @@ pub(super) fn declare(secret: u8) -> Command {
 
 fn with_authority() -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: crate::format::THIRD }, found(0)]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, found(0)]);
     state
 }
 

@@ -34,7 +34,7 @@ pub(super) fn changes(rule: u64) -> Vec<Command> {
 
 #[test]
 fn an_evaluation_of_a_replaced_rule_changes_nothing() {
-    let mut state = testing::with_format(crate::format::THIRD);
+    let mut state = testing::with_format(3);
     super::run(&mut state, changes(1).into_iter().take(3));
     assert_eq!(
         (state.alerts().firing().count(), state.alerts().error(None, 1)),

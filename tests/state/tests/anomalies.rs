@@ -3,7 +3,6 @@
 use super::golden::golden;
 use super::{bytes_of, id, run};
 use crate::anomalies::AnomalyChange;
-use crate::format::THIRD;
 use crate::jobfile::{self, Format};
 use crate::limits::{ANOMALIES_KEPT_PER_JOB, ANOMALY_JOBS_MAX};
 use crate::model::anomaly::Anomaly;
@@ -17,7 +16,7 @@ fn with_jobs(count: usize) -> State {
         Command::SubmitJob { spec, if_version: None }
     };
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     run(&mut state, (0..count).map(submit));
     state
 }

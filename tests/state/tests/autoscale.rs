@@ -3,7 +3,6 @@
 use super::golden::golden;
 use super::{bytes_of, id, run};
 use crate::autoscale::{ScalingAction, ScalingChange};
-use crate::format::THIRD;
 use crate::jobfile::{self, Format};
 use crate::model::autoscale::{ScalingCause, ScalingDecision};
 use crate::{Command, State, snapshot};
@@ -22,7 +21,7 @@ pub(super) fn decide(name: &str, version: u64, from: u32, to: u32) -> Command {
 #[test]
 fn outdated_decisions_are_skipped_and_a_pin_is_in_snapshots() {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }, submit("web")]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, submit("web")]);
     for (command, replicas) in [
         (decide("web", 1, 1, 2), 2),
         (decide("web", 1, 1, 3), 2),

@@ -10,7 +10,6 @@ use crate::model::configuration::{PathSet, render};
 use crate::model::run::RunStatus;
 use crate::model::variable::Layer;
 use crate::model::work::WorkMeter;
-use crate::state::format::{SECOND, THIRD};
 use crate::state::projects::ProjectChange;
 use crate::state::runs::{Run, RunChange, RunSelection, RunVerb};
 use crate::state::variables::{VariableChange, VariableEdit};
@@ -30,11 +29,7 @@ fn next(state: &State) -> Stamp {
 /// Applies a command, and leaves its rest in the backlog.
 fn begin(state: &mut State, command: Command) -> ApplyOutcome {
     let applied = state.apply(next(state), &command.into());
-    assert!(
-        state.format() < format::THIRD || applied.work < 3 * REQUEST_WORK_MAX,
-        "{}",
-        applied.work
-    );
+    assert!(state.format() < 3 || applied.work < 3 * REQUEST_WORK_MAX, "{}", applied.work);
     applied
 }
 
@@ -117,7 +112,7 @@ fn inner_and_outer(format: u32) -> State {
 
 #[test]
 fn a_run_with_too_many_cells_fails_with_those_that_started_it() {
-    let mut state = inner_and_outer(THIRD);
+    let mut state = inner_and_outer(3);
     assert_eq!(wholly(&mut state, start("outer")), Ok(Reply::Run { number: Some(1) }));
     let run = run_of(&state, "outer.1");
     assert_eq!(run.status, RunStatus::Failed);
@@ -128,7 +123,7 @@ fn a_run_with_too_many_cells_fails_with_those_that_started_it() {
 
 #[test]
 fn a_fatal_entry_of_format_2_fails_its_run_and_a_large_one_is_applied_as_released() {
-    let mut state = inner_and_outer(SECOND);
+    let mut state = inner_and_outer(2);
     assert_eq!(begin(&mut state, start("outer")).reply, Ok(Reply::Run { number: Some(1) }));
     let run = run_of(&state, "outer.1");
     assert_eq!(run.status, RunStatus::Failed);
@@ -145,7 +140,7 @@ fn a_fatal_entry_of_format_2_fails_its_run_and_a_large_one_is_applied_as_release
 
 #[test]
 fn at_format_2_the_server_that_receives_a_request_checks_the_bounds() {
-    let state = state_of(SECOND, [workflow("large", 11, SERIAL), workflow("fine", 10, SERIAL)]);
+    let state = state_of(2, [workflow("large", 11, SERIAL), workflow("fine", 10, SERIAL)]);
     assert!(state.needs_bounds_check(&start("large")));
     let refused = state.check_bounds(&start("large").into()).unwrap_err();
     assert_eq!(refused.code, RejectedCode::TooLarge);
@@ -156,8 +151,7 @@ fn at_format_2_the_server_that_receives_a_request_checks_the_bounds() {
 
 #[test]
 fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
-    let mut state =
-        state_of(THIRD, [workflow("a", 10, SERIAL), workflow("small", 1, "command: x")]);
+    let mut state = state_of(3, [workflow("a", 10, SERIAL), workflow("small", 1, "command: x")]);
     let project = Default::default();
     for _ in 0..10 {
         wholly(&mut state, start("a")).unwrap();
@@ -179,7 +173,7 @@ fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
 
 #[test]
 fn a_run_is_cancelled_while_its_cells_are_still_created() {
-    let mut state = state_of(THIRD, [workflow("a", 3, MATRIX)]);
+    let mut state = state_of(3, [workflow("a", 3, MATRIX)]);
     assert!(begin(&mut state, start("a")).unfinished);
     assert!(begin(&mut state, control(RunVerb::Cancel)).unfinished);
     assert_eq!(state.runs().ready(&id("a")).flat_map(|(.., cells)| cells).count(), 0);
@@ -191,7 +185,7 @@ fn a_run_is_cancelled_while_its_cells_are_still_created() {
 #[test]
 fn every_trigger_on_a_variable_starts_its_run() {
     let listener = "{ job: a, trigger: { variable: go }, steps: { a: { command: x } } }";
-    let mut state = state_of(THIRD, copies(listener, 3000));
+    let mut state = state_of(3, copies(listener, 3000));
     assert!(begin(&mut state, put("go", "1")).unfinished);
     let mut other = read_again(&state);
     for state in [&mut state, &mut other] {
@@ -210,14 +204,14 @@ fn a_trigger_that_starts_no_run_leaves_the_reason() {
     let start =
         RunChange::Start { job: id("a"), inputs, trigger: Default::default(), by: "ann".into() };
     let start = Command::ChangeRuns(Box::new(start));
-    let state = state_of(THIRD, [submit(parsed(&yaml)), start, put("go", "1")]);
+    let state = state_of(3, [submit(parsed(&yaml)), start, put("go", "1")]);
     let why = state.runs().workflow_state(&id("a")).unwrap().refused.as_ref().map(Render::sentence);
     assert_eq!(why.as_deref(), Some("input n: \"go\" is not a valid number"));
 }
 
 #[test]
 fn many_runs_are_paused_and_not_resumed_meanwhile() {
-    let mut state = state_of(THIRD, [workflow("a", 1, "command: x")]);
+    let mut state = state_of(3, [workflow("a", 1, "command: x")]);
     for _ in 0..6000 {
         begin(&mut state, start("a"));
     }
@@ -239,7 +233,7 @@ fn a_project_is_deleted_in_several_entries() {
     let project = || "shop".parse().unwrap();
     let variables =
         (0..20_000).map(|i| edit(Layer::Project(project()), &format!("k{i}"), "1").into());
-    let mut state = state_of(THIRD, variables);
+    let mut state = state_of(3, variables);
     let change = ProjectChange::Delete { cascade: true };
     assert!(begin(&mut state, Command::ChangeProject { project: project(), change }).unfinished);
     assert!(state.projects().get(&project()).is_some(), "a new one would get its variables");
@@ -249,7 +243,7 @@ fn a_project_is_deleted_in_several_entries() {
 
 #[test]
 fn all_replicas_of_a_large_job_are_stopped() {
-    let mut state = state_of(THIRD, []);
+    let mut state = state_of(3, []);
     let mut node = Node::example("n1").spec;
     (node.resources.cpu_milli, node.resources.memory) = (1 << 40, 1 << 60);
     begin(&mut state, Command::RegisterNode { spec: node });
@@ -266,7 +260,7 @@ const READER: &str = "{ job: a, command: x, replicas: 1, environment: { A: { tem
 #[test]
 fn many_readers_are_checked_outside_and_get_the_newest_values() {
     let variables = [put("a", "false"), put("b", "false")];
-    let mut state = state_of(THIRD, variables.into_iter().chain(copies(READER, 3000)));
+    let mut state = state_of(3, variables.into_iter().chain(copies(READER, 3000)));
     assert_eq!(codes(&[begin(&mut state, put("a", "true"))]), [Some(RejectedCode::Unchecked)]);
     let broken = edit(Layer::Project(Default::default()), "a", "7");
     let refused = state.check_readers(&broken.key, &state.variables_after(&broken).unwrap());
@@ -297,7 +291,7 @@ proptest! {
             "{ job: web, command: x, replicas: 1, environment: \
              { A: { template: \"${{ has(var.a.k) ? var.a.k : 'none' }}\" } } }",
         );
-        let mut state = state_of(THIRD, [submit(spec.clone())]);
+        let mut state = state_of(3, [submit(spec.clone())]);
         for (layer, path, value, lock) in writes {
             let layer = Layer::Job(id("web")).chain().swap_remove(layer);
             let edit = VariableEdit::Put { value: VALUES[value].into(), json: true, lock: Some(lock) };
@@ -312,7 +306,7 @@ proptest! {
 
 #[test]
 fn writes_wait_for_earlier_reservations_of_their_layer() {
-    let mut state = state_of(THIRD, []);
+    let mut state = state_of(3, []);
     let [shop, lab] = ["shop", "lab"].map(|name| Layer::Project(name.parse().unwrap()));
     let write = |state: &mut State, layer: &Layer, reservation| {
         let change = VariableChange { reservation, ..edit(layer.clone(), "a", "1") };
@@ -339,7 +333,7 @@ fn writes_wait_for_earlier_reservations_of_their_layer() {
 fn an_entry_of_format_3_postpones_what_comes_after_enough_work() {
     let requests: Vec<Request> =
         (0..BATCH_REQUESTS_MAX).map(|i| put(&format!("k{i}"), "1").into()).collect();
-    for (format, postpones) in [(SECOND, false), (THIRD, true)] {
+    for (format, postpones) in [(2, false), (3, true)] {
         let mut state = state_of(format, []);
         let replies = state.apply_entry(next(&state), &requests);
         let applied = replies.iter().take_while(|reply| reply.is_ok()).count();
@@ -359,8 +353,7 @@ fn an_expression_that_reads_too_much_fails_its_step() {
         "{{ job: a, inputs: {{ a: {{ type: json, default: [{list}] }} }}, \
          steps: {{ a: {{ command: x, concurrency: '{reads}' }} }} }}"
     );
-    let reason =
-        run_of(&state_of(THIRD, [submit(parsed(&yaml)), start("a")]), "a.1").reason.sentence();
+    let reason = run_of(&state_of(3, [submit(parsed(&yaml)), start("a")]), "a.1").reason.sentence();
     assert!(reason.starts_with("a failed: concurrency.group reads too much"), "{reason}");
 }
 
@@ -380,7 +373,7 @@ fn a_snapshot_has_each_version_of_a_workflow_once() {
         let marker = format!("marker-{number}-");
         bytes_of(state).windows(marker.len()).filter(|bytes| *bytes == marker.as_bytes()).count()
     };
-    let (old, mut new) = (history(SECOND), history(THIRD));
+    let (old, mut new) = (history(2), history(3));
     assert_eq!([count(&old, 25), count(&new, 25), count(&new, 1)], [4, 1, 1]);
     for state in [&old, &new] {
         let again = read_again(state);

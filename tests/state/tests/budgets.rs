@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use super::golden::golden;
 use super::{bytes_of, id, run};
 use crate::budgets::{BudgetChange, BudgetPatch};
-use crate::format::THIRD;
 use crate::jobfile::{Format, read};
 use crate::model::name::ProjectName;
 use crate::model::node::Node;
@@ -50,7 +49,7 @@ fn the_bytes_of_budgets_are_pinned() {
         });
     }
     let commands = vec![
-        Command::RaiseFormat { format: THIRD },
+        Command::RaiseFormat { format: 3 },
         Command::RegisterNode { spec: Node::example("n1").spec },
         Command::SubmitJob { spec, if_version: None },
         set(Some(9_000_000)),
@@ -70,7 +69,7 @@ fn the_bytes_of_budgets_are_pinned() {
 fn a_budget_is_deleted_and_restored_with_its_project() {
     let (mut state, mut backup, name) =
         (State::default(), State::default(), ProjectName::default());
-    run(&mut state, [Command::RaiseFormat { format: THIRD }, set(Some(5))]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, set(Some(5))]);
     testing::save_project_rows(&state, &name, &mut backup);
     testing::remove_project_rows(&mut state, &name);
     assert_eq!(testing::budget_rows(&state), 0);

@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use super::golden::golden;
 use super::{bytes_of, run};
 use crate::checks::{StepChange, StepDecision};
-use crate::format::THIRD;
 use crate::jobfile::{self, Format};
 use crate::model::checks::{CanaryReport, CheckVerdict, VersionFigures};
 use crate::model::deployment::DeploymentId;
@@ -58,7 +57,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 fn a_running_check_is_kept_in_a_snapshot() {
     let mut state = State::default();
     let complete = Command::CompleteDeployment { deployment: DeploymentId(1) };
-    run(&mut state, [Command::RaiseFormat { format: THIRD }, submit(1), complete, submit(2)]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, submit(1), complete, submit(2)]);
     run(&mut state, [changes(2, 4)[0].clone(), changes(2, 5)[1].clone()]);
     let bytes = bytes_of(&state);
     golden("snapshot-checks-v1.bin", &bytes);

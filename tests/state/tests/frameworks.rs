@@ -4,7 +4,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, id, register, report, run, service, spec};
-use crate::format::THIRD;
 use crate::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
 use crate::jobfile::{Format, read};
 use crate::limits::PROJECT_REMOVED_FRAMEWORKS_KEPT;
@@ -55,7 +54,7 @@ fn apply(state: &mut State, command: Command) -> Result<Reply, Rejected> {
 /// The framework `f` with the task `t`, and its epoch.
 fn cluster() -> (State, u64) {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }, register("n1"), subscribe(Some("f"))]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), subscribe(Some("f"))]);
     let epoch = state.frameworks().find("f").unwrap().epoch;
     assert_eq!(apply(&mut state, launch(epoch, "t")), Ok(Reply::Launched(vec![Ok(AllocId(1))])));
     (state, epoch)

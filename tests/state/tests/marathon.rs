@@ -130,7 +130,7 @@ fn a_task_of_type_mesos_gets_its_sandbox_without_a_restart() {
     };
     for fetch in ["", "fetch: 'http://h/a',"] {
         let new = read(&format!("{fetch} default_working_dir: {MESOS_SANDBOX}"));
-        let old = format::to_stored(new.clone(), format::THIRD);
+        let old = format::to_stored(new.clone(), 3);
         assert_eq!(old.tasks[0].working_dir.is_some(), !fetch.is_empty());
         assert!(new.needs_format_4() && !old.needs_format_4());
         assert!(old.runs_the_same_as(&new) && new.runs_the_same_as(&old));

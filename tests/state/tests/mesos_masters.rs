@@ -4,7 +4,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, codes, run};
-use crate::format::THIRD;
 use crate::jute::request::{CreateRequest, VersionRequest};
 use crate::jute::{Acl, Field as _, Op};
 use crate::mesos_masters::{MasterZnode, MesosMasterChange};
@@ -43,7 +42,7 @@ fn create(path: &str) -> Command {
 
 fn published() -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }, publish("/mesos", 1)]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, publish("/mesos", 1)]);
     state
 }
 

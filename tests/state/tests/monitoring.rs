@@ -7,7 +7,6 @@ use proptest::prelude::*;
 use super::golden::golden;
 use super::{alerts, bytes_of, id, place, register, report, run, service};
 use crate::alerts::AlertChange;
-use crate::format::THIRD;
 use crate::limits::{ALERTS_MAX, PROJECT_RECEIVERS_MAX};
 use crate::model::alert::{Alert, AlertId, Rule, RuleFile, RuleGroup};
 use crate::model::allocation::{AllocStatus, TaskState};
@@ -104,7 +103,7 @@ fn resize(if_version: u64) -> Command {
 /// Leaves a row of each kind.
 pub(super) fn commands() -> Vec<Command> {
     let mut all = vec![
-        Command::RaiseFormat { format: THIRD },
+        Command::RaiseFormat { format: 3 },
         register("n0"),
         Command::SubmitJob { spec: service("j0", 1), if_version: None },
         place("j0", 1, 0, "n0"),
@@ -169,7 +168,7 @@ fn fire(state: &mut State, name: &str, rule: u64, count: u64) {
 
 #[test]
 fn many_alerts_end_in_several_entries_and_before_their_project() {
-    let mut full = testing::with_format(THIRD);
+    let mut full = testing::with_format(3);
     let put = |number| NotificationChange::PutReceiver(receiver(None, &format!("r{number}")));
     run(&mut full, (0..PROJECT_RECEIVERS_MAX).map(put).map(Command::from));
     fire(&mut full, "rules", 1, ALERTS_MAX as u64);
@@ -188,7 +187,7 @@ fn many_alerts_end_in_several_entries_and_before_their_project() {
 
 #[test]
 fn a_restored_project_has_only_the_saved_rules_and_their_alerts() {
-    let mut state = testing::with_format(THIRD);
+    let mut state = testing::with_format(3);
     let ops = receiver(Some(shop()), "ops");
     run(&mut state, [Command::from(NotificationChange::PutReceiver(ops.clone()))]);
     fire(&mut state, "kept", 1, 1);

@@ -6,7 +6,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, register, run};
-use crate::format::{FOURTH, THIRD};
 use crate::jobfile::{self, Format};
 use crate::limits::NODE_ADDRESSES_MAX;
 use crate::model::cluster_network::Tunnel;
@@ -58,7 +57,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 fn with_nodes(count: u8) -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     for number in 1..=count {
         run(&mut state, [register(node(number).as_str())]);
         run(&mut state, changes(number, number).into_iter().take(3));
@@ -114,10 +113,7 @@ fn services_share_no_block_with_a_node_and_keep_their_addresses_in_a_restore() {
     };
     let (mut full, mut state) = (with_nodes(4), with_nodes(3));
     for state in [&mut full, &mut state] {
-        run(
-            state,
-            [Command::RaiseFormat { format: FOURTH }, assign(1, 7), assign(2, 7), assign(3, 9)],
-        );
+        run(state, [Command::RaiseFormat { format: 4 }, assign(1, 7), assign(2, 7), assign(3, 9)]);
     }
     assert_eq!((services(&full), services(&state)), (vec![], vec![7, 9]));
     assert!(state.networks().shortage(&node(4)).is_some());

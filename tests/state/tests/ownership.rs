@@ -10,7 +10,6 @@ use crate::model::privileges::{Privilege, UNLIMITED};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::state::access::AccessChange;
-use crate::state::format::{FOURTH, SECOND, THIRD};
 use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;
 
@@ -115,7 +114,7 @@ fn names_of_two_projects_do_not_overlap() {
         ("path: /bank", "path: /banks", false),
         ("path: /bank/a", "path: /bank/b", false),
     ] {
-        let mut state = cluster(THIRD, true);
+        let mut state = cluster(3, true);
         ok(&mut state, submit("bank/web", &expose(first)));
         // In one project they may.
         ok(&mut state.clone(), submit("bank/more", &expose(second)));
@@ -127,7 +126,7 @@ fn names_of_two_projects_do_not_overlap() {
         } else {
             ok(&mut state, submit("shop/web", &expose(second)))
         }
-        let mut open = cluster(THIRD, false);
+        let mut open = cluster(3, false);
         ok(&mut open, submit("bank/web", &expose(first)));
         ok(&mut open, submit("shop/web", &expose(second)));
     }
@@ -135,7 +134,7 @@ fn names_of_two_projects_do_not_overlap() {
 
 #[test]
 fn volumes_and_networks_belong_to_the_project_that_made_them() {
-    let mut state = cluster(THIRD, true);
+    let mut state = cluster(3, true);
     let own = "volumes: ['data:/d'], networks: { back: {}, front: { name: edge } }";
     ok(&mut state, submit("bank/db", own));
     for keys in [
@@ -189,7 +188,7 @@ fn volumes_and_networks_belong_to_the_project_that_made_them() {
 
 #[test]
 fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
-    let mut state = cluster(THIRD, true);
+    let mut state = cluster(3, true);
     let apps = |action| name("bank", NameKind::Host, "*.apps.example", action);
     let shop = || submit("shop/web", &expose("host: shop.apps.example"));
     refused(&mut state, apps(NameAction::Share(SharedWith::All)), "orch project claim bank --host");
@@ -213,7 +212,7 @@ fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
     ok(&mut state, host("shop", NameAction::Share(with("blog"))));
     ok(&mut state, submit("blog/web", &expose("host: shop.apps.example, path: /a")));
     refused(&mut state, host("shop", NameAction::Unshare(with("blog"))), "job blog/web uses");
-    refused(&mut cluster(THIRD, false), apps(NameAction::Claim), "without tokens");
+    refused(&mut cluster(3, false), apps(NameAction::Claim), "without tokens");
 }
 
 #[test]
@@ -223,7 +222,7 @@ fn a_share_does_not_reach_beyond_its_name() {
         (NameKind::Path, "/bank/a", "/bank"),
         (NameKind::Path, "/bank", "/bank*"),
     ] {
-        let mut state = cluster(THIRD, true);
+        let mut state = cluster(3, true);
         let shop = || submit("shop/web", &expose(&format!("{kind}: '{wider}'")));
         let claim = || name("shop", kind, wider, NameAction::Claim);
         ok(&mut state, name("bank", kind, own, NameAction::Claim));
@@ -237,7 +236,7 @@ fn a_share_does_not_reach_beyond_its_name() {
 
 #[test]
 fn no_way_back_brings_a_name_that_another_project_has_by_now() {
-    let mut state = cluster(THIRD, true);
+    let mut state = cluster(3, true);
     ok(&mut state, submit("shop/web", &expose("host: a.example")));
     ok(&mut state, submit("shop/old", &expose("host: a.example, path: /old")));
     let saved = state.of_project(&"shop".parse().unwrap()).unwrap();
@@ -276,17 +275,17 @@ fn a_compose_service_reserves_nothing_unless_a_quota_or_an_older_server_counts()
         let (reserved, task) = (spec.reserved(), &spec.tasks[0]);
         (reserved.cpu_milli, reserved.memory >> 20, task.resources.memory, task.options.cpu_shares)
     };
-    assert_eq!(stored(THIRD, "blog/web", ""), (0, 0, None, Some(1024)));
-    assert_eq!(stored(SECOND, "blog/web", ""), (100, 64, None, None));
-    assert_eq!(stored(THIRD, "shop/web", ""), (100, 64, Some(MAX), None));
+    assert_eq!(stored(3, "blog/web", ""), (0, 0, None, Some(1024)));
+    assert_eq!(stored(2, "blog/web", ""), (100, 64, None, None));
+    assert_eq!(stored(3, "shop/web", ""), (100, 64, Some(MAX), None));
     let soft = "resources: { memory: 32Mi }, limits: { memory: unlimited }";
-    assert_eq!(stored(THIRD, "shop/web", soft), (100, 32, Some(MAX), None));
+    assert_eq!(stored(3, "shop/web", soft), (100, 32, Some(MAX), None));
 }
 
 #[test]
 fn a_container_that_names_no_memory_is_limited_to_the_maximum() {
     let limit = |secure, keys| {
-        let mut state = cluster(THIRD, secure);
+        let mut state = cluster(3, secure);
         ok(&mut state, submit("shop/web", keys));
         let spec = state.job(&id("shop/web")).unwrap().spec();
         assert_eq!(spec.reserved().memory, 64 << 20);
@@ -300,7 +299,7 @@ fn a_container_that_names_no_memory_is_limited_to_the_maximum() {
 
 #[test]
 fn a_marathon_id_counts_for_the_project_that_had_it_first() {
-    let mut state = cluster(THIRD, true);
+    let mut state = cluster(3, true);
     ok(&mut state, submit("bank/web", "labels: { marathon.id: /a/b }"));
     ok(&mut state, submit("bank/db", ""));
     for (app, counts) in [("/a/b", false), ("/b.A", false), ("/bank/db", false), ("/c", true)] {
@@ -315,7 +314,7 @@ fn a_job_of_another_project_does_not_delay_a_stop() {
     for (secure, project, delays) in
         [(true, "shop", false), (true, "bank", true), (false, "shop", true)]
     {
-        let (mut state, web) = (cluster(THIRD, secure), format!("{project}/web"));
+        let (mut state, web) = (cluster(3, secure), format!("{project}/web"));
         let mut spec = job(&web, "depends_on: [bank/db]");
         spec.tasks[0].ports.clear();
         let submitted = Command::SubmitJob { spec: spec.into(), if_version: None };
@@ -345,11 +344,11 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
         ok(&mut state, submit("blog/web", &expose("path: /blog")));
         state
     };
-    let (mut upgraded, mut secured) = (before(SECOND, true), before(THIRD, false));
-    ok(&mut upgraded, Command::RaiseFormat { format: THIRD });
+    let (mut upgraded, mut secured) = (before(2, true), before(3, false));
+    ok(&mut upgraded, Command::RaiseFormat { format: 3 });
     ok(&mut secured, found());
-    let mut restored = cluster(THIRD, true);
-    let command = restore(&mut restored, &before(SECOND, true));
+    let mut restored = cluster(3, true);
+    let command = restore(&mut restored, &before(2, true));
     ok(&mut restored, command);
 
     for state in [upgraded, secured, restored] {
@@ -388,7 +387,7 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
 #[test]
 fn a_step_sets_nothing_that_needs_a_permission() {
     let failure = |job: &str, set: &str| {
-        let mut state = cluster(THIRD, true);
+        let mut state = cluster(3, true);
         ok(&mut state, submit("shop/web", job));
         let text = format!(
             "{{ job: w, project: shop, steps: {{ a: {{ job: web, set: {{ {set} }} }} }} }}"
@@ -415,7 +414,7 @@ fn forward_to(url: &str) -> String {
 
 #[test]
 fn auth_forward_calls_another_project_s_job_only_if_it_is_shared() {
-    let mut state = cluster(FOURTH, true);
+    let mut state = cluster(4, true);
     let urls = [
         "http://sso.bank.orch/verify",
         "http://ann@SSO.Bank.orch:8080",
@@ -426,10 +425,10 @@ fn auth_forward_calls_another_project_s_job_only_if_it_is_shared() {
     for url in urls {
         refused(&mut state, submit("blog/web", &forward_to(url)), remedy);
         ok(&mut state.clone(), submit("bank/web", &forward_to(url)));
-        ok(&mut cluster(FOURTH, false), submit("blog/web", &forward_to(url)));
+        ok(&mut cluster(4, false), submit("blog/web", &forward_to(url)));
     }
     let share = |owner| name(owner, NameKind::Job, "bank/sso", NameAction::Share(with("blog")));
-    assert_eq!(share("bank").format(), FOURTH);
+    assert_eq!(share("bank").format(), 4);
     refused(&mut state, share("shop"), "belongs to project bank");
     ok(&mut state, share("bank"));
     ok(&mut state, submit("blog/web", &forward_to(urls[0])));
@@ -452,13 +451,13 @@ fn a_route_keeps_the_job_that_it_called_before_format_4() {
         ok(&mut state, submit("blog/web", &had));
         state
     };
-    let (mut upgraded, mut secured) = (before(THIRD, true), before(FOURTH, false));
+    let (mut upgraded, mut secured) = (before(3, true), before(4, false));
     assert!(upgraded.exceptions(&id("blog/web")).is_none());
-    ok(&mut upgraded, Command::RaiseFormat { format: FOURTH });
+    ok(&mut upgraded, Command::RaiseFormat { format: 4 });
     ok(&mut secured, found());
-    let saved = before(THIRD, true);
+    let saved = before(3, true);
     let restored = [saved.of_project(&"blog".parse().unwrap()).unwrap(), saved].map(|saved| {
-        let mut state = cluster(FOURTH, true);
+        let mut state = cluster(4, true);
         let command = restore(&mut state, &saved);
         ok(&mut state, command);
         state

@@ -4,7 +4,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, id, run};
-use crate::format::THIRD;
 use crate::jobfile::{self, Format};
 use crate::model::node::Node;
 use crate::{Command, Placement, Placements, State, snapshot};
@@ -23,7 +22,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 fn cluster() -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     for (name, zone) in [("n1", "a"), ("n2", "a"), ("n3", "b")] {
         let mut spec = Node::example(name).spec;
         spec.resources.gpu = 2;

@@ -4,7 +4,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, id, run};
-use crate::format::THIRD;
 use crate::model::name::PoolName;
 use crate::model::node::Node;
 use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
@@ -39,7 +38,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 fn only_a_drained_node_is_stopped_and_not_by_another_cluster() {
     let (mut state, spec) = (State::default(), Node::example("n1").spec);
     let drain = Command::DrainNode { node: spec.name.clone(), deadline: None };
-    run(&mut state, [Command::RaiseFormat { format: THIRD }, Command::RegisterNode { spec }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }, Command::RegisterNode { spec }]);
     let [put, stop, failure, ..] = <[Command; 5]>::try_from(changes(3)).unwrap();
     let applied = run(&mut state, [put, stop.clone(), drain, stop.clone(), stop, failure]);
     let done: Vec<_> = applied.iter().map(|one| one.reply.is_ok()).collect();

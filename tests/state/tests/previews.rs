@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use super::golden::golden;
 use super::{bytes_of, run};
 use crate::budgets::AccountId;
-use crate::format::THIRD;
 use crate::limits::COPIED_VARIABLES_MAX;
 use crate::model::preview::PreviewSpec;
 use crate::model::source::{SourceId, SourceSpec};
@@ -43,7 +42,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 #[test]
 fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     assert!(run(&mut state, changes(2)).iter().all(|one| one.reply.is_ok()));
     let bytes = bytes_of(&state);
     golden("snapshot-previews-v1.bin", &bytes);
@@ -61,7 +60,7 @@ fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
 fn a_template_is_copied_whole_or_not_at_all() {
     for (count, copied) in [(3, 3), (COPIED_VARIABLES_MAX + 1, 0)] {
         let (mut state, name) = (State::default(), "copy".parse().unwrap());
-        run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+        run(&mut state, [Command::RaiseFormat { format: 3 }]);
         let put = |number: usize| Command::PutVariable {
             project: parent().project,
             path: format!("k{number}").parse().unwrap(),

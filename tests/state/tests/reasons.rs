@@ -6,7 +6,6 @@ use super::golden::{golden, read_golden};
 use super::*;
 use crate::model::reason::{Reason, legacy};
 use crate::model::time::Millis;
-use crate::state::format::{FOURTH, SECOND, THIRD};
 
 /// The first column of `reasons.txt`, which has a line for each variant.
 fn examples() -> Vec<Reason> {
@@ -47,7 +46,7 @@ fn the_manual_lists_every_code() {
 #[test]
 fn a_refusal_is_stored_as_a_value_from_format_4_on() {
     let sentence = "there is no job web";
-    for format in [THIRD, FOURTH] {
+    for format in [3, 4] {
         let mut state = State::default();
         let stamp = |index| Stamp { index, at: Timestamp(0) };
         state.apply(stamp(1), &Command::RaiseFormat { format }.into());
@@ -55,20 +54,18 @@ fn a_refusal_is_stored_as_a_value_from_format_4_on() {
         let request = Request { idempotency_key: Some("key".into()), ..Request::from(stop) };
         let refused = state.apply(stamp(2), &request).reply.unwrap_err();
         assert_eq!(refused.message, sentence);
-        assert_eq!(refused.reason_code(), (format == FOURTH).then_some("not_found"));
+        assert_eq!(refused.reason_code(), (format == 4).then_some("not_found"));
         assert_eq!(state.apply(stamp(3), &request).reply, Err(refused));
         let stored = bytes_of(&state);
         let has_sentence = stored.windows(sentence.len()).any(|part| part == sentence.as_bytes());
-        assert_eq!(has_sentence, format == THIRD);
+        assert_eq!(has_sentence, format == 3);
     }
 }
 
 #[test]
 fn a_reason_is_a_text_until_the_cluster_has_format_3() {
     let value = Reason::NoHeartbeat { timeout: Millis::from_secs(10) };
-    for (format, stored, needs) in
-        [(SECOND, "no heartbeat for 10s".into(), 1), (THIRD, value.clone(), THIRD)]
-    {
+    for (format, stored, needs) in [(2, "no heartbeat for 10s".into(), 1), (3, value.clone(), 3)] {
         let mut state = State::default();
         let submit = Command::SubmitJob { spec: service("web", 1), if_version: None };
         run(
@@ -83,7 +80,7 @@ fn a_reason_is_a_text_until_the_cluster_has_format_3() {
             reason: state.stored_reason(value.clone()),
         };
         assert_eq!(lost.format(), needs);
-        run(&mut state, [lost, Command::RaiseFormat { format: THIRD }]);
+        run(&mut state, [lost, Command::RaiseFormat { format: 3 }]);
         let state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
         let alloc = state.alloc(AllocId(1)).unwrap();
         assert_eq!(*alloc.message, stored);
@@ -101,7 +98,7 @@ fn a_long_chain_of_causes_is_bounded_and_can_be_read() {
     };
     assert!((900..1100).contains(&chain(3).truncated(1000).sentence().len()));
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     let stored = state.stored_reason(chain(200));
     assert_eq!(read_again(&stored), stored);
     let of_runs = chain(2 * crate::limits::RUN_DEPTH_MAX + 4);
@@ -114,7 +111,7 @@ proptest! {
     #[test]
     fn no_value_is_stored_below_format_3(commands in prop::collection::vec(arb_command(), 1..80)) {
         let mut state = State::default();
-        let raises = |command: &Command| matches!(command, Command::RaiseFormat { format: THIRD.. });
+        let raises = |command: &Command| matches!(command, Command::RaiseFormat { format: 3.. });
         for command in commands.into_iter().filter(|command| !raises(command)) {
             let records = run(&mut state, [command]).remove(0).events;
             let mut events: Vec<_> = records.iter().map(|record| record.event.clone()).collect();

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::{bytes_of, id, run, service};
 use crate::alerts::AlertChange;
 use crate::anomalies::AnomalyChange;
-use crate::format::{FOURTH, THIRD};
 use crate::frameworks::FrameworkChange;
 use crate::limits::*;
 use crate::model::alert::{Alert, AlertId};
@@ -278,17 +277,17 @@ const CASES: &[Case] = &[
 #[test]
 fn a_full_limit_leaves_another_project_its_share() {
     for Case { limit, fill, check } in CASES {
-        for format in [THIRD, FOURTH] {
+        for format in [3, 4] {
             let mut state = cluster(format);
             fill(&mut state);
-            assert_eq!(check(&mut state), format == FOURTH, "{limit} in format {format}");
+            assert_eq!(check(&mut state), format == 4, "{limit} in format {format}");
         }
     }
 }
 
 #[test]
 fn older_events_expire_from_the_largest_project_also_after_a_snapshot() {
-    let mut state = cluster(FOURTH);
+    let mut state = cluster(4);
     emit(&mut state, "medium", OLDER_EVENTS_KEPT);
     emit(&mut state, "big", EVENTS_KEPT - 10);
     let mut states = [reread(&state), state];
@@ -304,7 +303,7 @@ fn older_events_expire_from_the_largest_project_also_after_a_snapshot() {
 
 #[test]
 fn many_due_alerts_of_one_project_delay_none_of_another() {
-    let mut state = cluster(FOURTH);
+    let mut state = cluster(4);
     apply_all(&mut state, [receiver(None, 0)]);
     assert!(notify(&mut state, "big", 0..5) && notify(&mut state, "small", 0..1));
     let first = queue(&state).due(&|_| false, state.stamp().at).unwrap();
@@ -313,10 +312,10 @@ fn many_due_alerts_of_one_project_delay_none_of_another() {
 
 #[test]
 fn a_key_belongs_to_its_caller_and_is_recognized_across_the_upgrade() {
-    let (mut state, ann, bob) = (cluster(THIRD), ("big", "ann"), ("small", "bob"));
+    let (mut state, ann, bob) = (cluster(3), ("big", "ann"), ("small", "bob"));
     assert_eq!(send(&mut state, ann, "old", put("big", 1)), Ok(true));
     assert_eq!(send(&mut state, bob, "old", put("small", 1)), Err(RejectedCode::KeyReused));
-    apply_all(&mut state, [Command::RaiseFormat { format: FOURTH }]);
+    apply_all(&mut state, [Command::RaiseFormat { format: 4 }]);
     assert_eq!(send(&mut state, ann, "old", put("big", 1)), Ok(false));
     for is_first in [true, false] {
         assert_eq!(send(&mut state, bob, "old", put("small", 1)), Ok(is_first));
@@ -329,7 +328,7 @@ fn a_key_belongs_to_its_caller_and_is_recognized_across_the_upgrade() {
 
 #[test]
 fn a_snapshot_has_each_alert_once() {
-    for (format, copies) in [(THIRD, 4), (FOURTH, 1)] {
+    for (format, copies) in [(3, 4), (4, 1)] {
         let mut state = cluster(format);
         let one =
             Alert { annotations: [("summary".into(), "a text".into())].into(), ..alert("big", 0) };
@@ -353,9 +352,9 @@ fn delete(state: &mut State) -> u64 {
 fn the_history_of_a_new_project_starts_after_a_deleted_one_and_a_restore_keeps_it() {
     let start =
         |state: &State| reread(state).earlier_project_end(&name("small")).map(|end| end.event);
-    let mut state = cluster(THIRD);
+    let mut state = cluster(3);
     let (first, first_end) = (state.clone(), delete(&mut state));
-    apply_all(&mut state, [Command::RaiseFormat { format: FOURTH }, put("small", 0)]);
+    apply_all(&mut state, [Command::RaiseFormat { format: 4 }, put("small", 0)]);
     assert_eq!(start(&state), Some(first_end));
     let retry = |state: &mut State| send(state, ("small", "ci"), "k", put("small", 1));
     assert_eq!(retry(&mut state), Ok(true));

@@ -6,7 +6,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, id, run, service};
-use crate::format::THIRD;
 use crate::model::source::{SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
 use crate::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep};
 use crate::testing;
@@ -49,7 +48,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 fn after(steps: &[usize]) -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: THIRD }]);
+    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     for applied in run(&mut state, steps.iter().map(|step| changes(3).remove(*step))) {
         applied.reply.unwrap();
     }

@@ -10,7 +10,6 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, run};
-use crate::format::{FOURTH, THIRD};
 use crate::limits::REQUEST_WORK_MAX;
 use crate::model::name::ProjectName;
 use crate::model::project::SettingsPatch;
@@ -119,7 +118,7 @@ struct Shop(State);
 
 impl Shop {
     fn new(spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
-        Self::in_format(THIRD, spec, subscription)
+        Self::in_format(3, spec, subscription)
     }
 
     fn in_format(format: u32, spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
@@ -301,7 +300,7 @@ fn limits_refuse_without_using_up_the_id_and_expiry_frees_everything() {
     let max = [(Measure::Messages, Some(100))].into();
     let change = ProjectChange::Set(Box::new(SettingsPatch { max, ..SettingsPatch::default() }));
     let command = Command::ChangeProject { project: project("shop"), change };
-    assert_eq!(command.format(), THIRD);
+    assert_eq!(command.format(), 3);
     shop.apply(command);
     assert_eq!(shop.publish(message), Err(TopicErrorKind::Quota));
 }

@@ -1,7 +1,6 @@
 //! Volumes of frameworks, Git sources and previews. The planner's tests have those of other jobs.
 
 use super::{TaskState, bytes_of, frameworks, id, place, previews, register, report, run, sources};
-use crate::format::FOURTH;
 use crate::frameworks::{FrameworkChange, TaskLaunch};
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocStatus, Desired};
@@ -18,7 +17,7 @@ fn with_data(keys: &str) -> std::sync::Arc<JobSpec> {
 
 fn cluster() -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: FOURTH }, register("n1"), register("n2")]);
+    run(&mut state, [Command::RaiseFormat { format: 4 }, register("n1"), register("n2")]);
     state
 }
 

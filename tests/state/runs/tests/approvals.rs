@@ -17,7 +17,7 @@ steps:
 
 #[test]
 fn passed_does_not_hold_after_an_unanswered_approval_at_any_depth() {
-    for (format, ship) in [(THIRD, "succeeded"), (FORMAT, "skipped")] {
+    for (format, ship) in [(3, "succeeded"), (FORMAT, "skipped")] {
         let mut played = Played::in_format(format, NESTED);
         played.start("top", &[]).unwrap();
         played.wait(Millis::from_secs(2));

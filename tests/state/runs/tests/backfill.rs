@@ -113,7 +113,7 @@ fn a_range_that_cannot_be_run_is_refused() {
 #[test]
 fn the_snapshot_of_a_backfill_keeps_its_bytes() {
     let mut played = Played::in_format(
-        THIRD,
+        3,
         "job: a\ntrigger: { every: 24h, pause_after: 2 }\nconcurrency: db\n\
          outputs: { day: '${{ trigger.date }}' }\n\
          steps: { it: { command: x, resources: { cpu: '${{ 10 }}m' } } }",
@@ -149,7 +149,7 @@ fn events_pass_the_scheduled_time_on() {
     let followers =
         [("report", "completed", "a"), ("mail", "completed", "report"), ("alarm", "failed", "a")];
     let files = DAILY.to_owned() + &followers.map(|(a, b, c)| follower(a, b, c)).concat();
-    for format in [THIRD, FORMAT] {
+    for format in [3, FORMAT] {
         let mut played = Played::in_format(format, &files);
         played.backfill("2026-06-01..2026-06-02", 1).unwrap();
         let [first] = played.place_as(["it"]);
@@ -157,7 +157,7 @@ fn events_pass_the_scheduled_time_on() {
         played.work();
         let dates =
             ["alarm.1", "report.1", "mail.1"].map(|id| played.run(id).trigger["date"].to_string());
-        let wanted = if format == THIRD {
+        let wanted = if format == 3 {
             ["1970-01-01"; 3]
         } else {
             ["2026-06-01", "2026-06-02", "2026-06-02"]
@@ -179,7 +179,7 @@ fn failed_runs_are_kept_longer_within_a_bound() {
         (outcomes.iter().filter(|it| **it == "failed").count(), outcomes.len())
     };
     let wrong = || Value::from("many");
-    let mut old = Played::in_format(THIRD, file);
+    let mut old = Played::in_format(3, file);
     assert_eq!(start(&mut old, 1, wrong()), (1, 1));
     assert_eq!(start(&mut old, RUNS_KEPT_PER_JOB, Value::Bool(true)), (0, RUNS_KEPT_PER_JOB));
 

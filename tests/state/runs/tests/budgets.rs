@@ -164,12 +164,12 @@ fn resources_cost_from_placement_to_the_end_at_the_price_of_then() {
 
 #[test]
 fn nothing_is_stored_without_prices_or_in_format_2() {
-    for format in [SECOND, FORMAT] {
+    for format in [2, FORMAT] {
         let mut played = Played::in_format(
             format,
             "{ job: w, steps: { a: { run: x, resources: { cpu: 1 } } } }",
         );
-        if format == SECOND {
+        if format == 2 {
             set_price(&mut played, 4);
         }
         played.start("w", &[]).unwrap();
@@ -240,7 +240,7 @@ fn a_learned_estimate_does_not_block_a_first_attempt() {
             "{{ job: w, budget: {{ tokens: {limit} }}, steps: {{ a: {{ run: x }}, b: {{ needs: a, run: x }} }} }}"
         )
     };
-    for (format, attempts) in [(THIRD, 0), (FORMAT, 1)] {
+    for (format, attempts) in [(3, 0), (FORMAT, 1)] {
         let mut played = Played::in_format(format, &file(1000));
         played.start("w", &[]).unwrap();
         for (step, usage) in [("a", "tokens=50"), ("b", "tokens=900")] {

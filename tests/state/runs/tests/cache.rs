@@ -203,7 +203,7 @@ fn no_cache_reaches_child_workflows_and_replaces_the_result() {
 
 #[test]
 fn a_result_and_its_files_last_as_long_as_a_run_has_them() {
-    let mut played = Played::in_format(THIRD, ONE);
+    let mut played = Played::in_format(3, ONE);
     played.start_cached("a");
     let [attempt] = played.place_as(["it"]);
     played.succeed(attempt);

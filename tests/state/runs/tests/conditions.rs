@@ -147,7 +147,7 @@ fn long_numbers_are_exact_from_format_4_on() {
     let file = "job: a\ninputs: { a: number, b: number }\nsteps:\n  \
                 differ: { when: inputs.a != inputs.b, command: x, outputs: { n: number } }\n";
     let inputs = |b: &str| [("a", "1700000000000000001".into()), ("b", b.into())];
-    let mut older = Played::in_format(THIRD, file);
+    let mut older = Played::in_format(3, file);
     older.start("a", &inputs("1700000000000000002")).unwrap();
     assert_eq!(older.steps("a.1"), "differ skipped");
     older.start("a", &inputs("9999999999999999999")).unwrap();

@@ -7,7 +7,7 @@ use crate::model::workflow::StepQuestion;
 fn started(keys: &str) -> (Played, AllocId) {
     let questions = "size: { type: number, default: 5, timeout: 1m }, name: { timeout: 2h }";
     let step = format!("run: x, timeout: 1h, questions: {{ {questions} }}, {keys}");
-    let mut played = Played::in_format(THIRD, &format!("job: a\nsteps: {{ it: {{ {step} }} }}"));
+    let mut played = Played::in_format(3, &format!("job: a\nsteps: {{ it: {{ {step} }} }}"));
     played.start("a", &[]).unwrap();
     let alloc = played.place()[0];
     (played, alloc)

@@ -17,8 +17,7 @@ fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
         (maintain(), Some(Millis(8000))),
     ];
     let (queue, interest) = (TopicRetention::WorkQueue, TopicRetention::Interest);
-    for (format, retention, left) in [(THIRD, queue, 2), (FOURTH, queue, 1), (FOURTH, interest, 1)]
-    {
+    for (format, retention, left) in [(3, queue, 2), (4, queue, 1), (4, interest, 1)] {
         for (end, idle_timeout) in ends.clone() {
             let mut shop = Shop::in_format(format, retaining(retention), once());
             shop.grant_billing();
@@ -38,7 +37,7 @@ fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
 #[test]
 fn removing_dead_letters_frees_a_work_queue() {
     let spec = TopicSpec { max_messages: Some(2), ..retaining(TopicRetention::WorkQueue) };
-    let mut shop = Shop::in_format(FOURTH, spec, once());
+    let mut shop = Shop::in_format(4, spec, once());
     shop.publish_keys(&["a", "b"]);
     let [first] = shop.pull([1]);
     shop.settle(first, nack());
@@ -50,7 +49,7 @@ fn removing_dead_letters_frees_a_work_queue() {
 
 #[test]
 fn a_stored_consumer_keeps_a_strict_order_after_the_upgrade() {
-    for (format, available) in [(THIRD, 1), (FOURTH, 0)] {
+    for (format, available) in [(3, 1), (4, 0)] {
         let mut shop = Shop::new(plain(), SubscriptionSpec { max_deliver: None, ..once() });
         shop.publish_keys(&["a", "b"]);
         let [first] = shop.pull([1]);
@@ -64,13 +63,13 @@ fn a_stored_consumer_keeps_a_strict_order_after_the_upgrade() {
 
 #[test]
 fn an_ephemeral_consumer_outlasts_a_time_without_a_leader() {
-    for format in [THIRD, FOURTH] {
+    for format in [3, 4] {
         let idle_timeout = Some(Millis(5000));
         let mut shop =
             Shop::in_format(format, plain(), SubscriptionSpec { idle_timeout, ..once() });
         run(&mut shop.0, vec![Command::Continue; 20]);
         shop.wait(3);
-        assert_eq!(shop.op("shop", pull_op()).is_ok(), format == FOURTH);
+        assert_eq!(shop.op("shop", pull_op()).is_ok(), format == 4);
         shop.wait(6);
         assert_eq!(shop.topic().subscriptions().count(), 0);
     }
@@ -79,7 +78,7 @@ fn an_ephemeral_consumer_outlasts_a_time_without_a_leader() {
 #[test]
 fn work_is_bounded_for_a_new_filter_a_limit_of_subjects_and_lost_interest() {
     let interest = || retaining(TopicRetention::Interest);
-    let mut full = Shop::in_format(FOURTH, interest(), jetstream());
+    let mut full = Shop::in_format(4, interest(), jetstream());
     run(&mut full.0, vec![batch("shop", vec![TopicOp::Publish(Arc::default()); 1000]); 10]);
     full.publish(Message { subject: "orders.rare".to_owned(), ..keyed("b") }).unwrap();
     for (change, left) in [

@@ -6,7 +6,6 @@ use crate::jute::reply::{CreateReply, PathReply};
 use crate::jute::request::{SetAclRequest, WatchRequest};
 use crate::limits::ZK_CHANGES_BYTES_KEPT;
 use crate::model::node::Node;
-use crate::state::format::SECOND;
 use crate::state::znodes::{Requester, ZkImportStep};
 
 fn path_of(body: &[u8]) -> String {
@@ -296,7 +295,7 @@ fn what_exists_is_for_those_who_may_read_it() {
     world.ask(Op::Create, create("/closed", 0, &private)).unwrap();
     let exists = WatchRequest { path: "/closed", watch: false }.to_bytes();
     assert!(world.ask(Op::Exists, exists.clone()).is_ok());
-    world.run(Command::RaiseFormat { format: SECOND });
+    world.run(Command::RaiseFormat { format: 2 });
     assert_eq!(world.ask(Op::Exists, exists.clone()), Err(ErrorCode::NoAuth));
     let alice = ZkCaller { ids: vec![id("digest", "alice:hash")], ..world.caller.clone() };
     assert!(world.ask_as(alice, Op::Exists, exists).is_ok());

@@ -5,7 +5,6 @@ use super::*;
 use crate::jute::StatPersisted;
 use crate::jute::request::{MultiOp, MultiRequest};
 use crate::model::time::Millis;
-use crate::state::format::THIRD;
 use crate::state::secrets::SecretChange;
 use crate::state::znodes::{
     CONFIG, ZkExisting, ZkImportPhase, ZkImportStep, ZkMember, imported_password,
@@ -20,7 +19,7 @@ impl World {
     fn of_format_3() -> Self {
         let mut world =
             Self { state: State::default(), index: 0, now: 1_000, caller: ZkCaller::default() };
-        world.run(Command::RaiseFormat { format: THIRD });
+        world.run(Command::RaiseFormat { format: 3 });
         Self { index: 0, ..world }
     }
 
@@ -241,9 +240,9 @@ fn older_servers_never_get_what_they_would_apply_otherwise() {
             SecretChange::RestoreWithoutKeys { length, checksum, keep_zk }.into(),
             step(ZkImportStep::CutOver { at: S, attempt: None, grace }),
         ] {
-            assert_eq!(command.format() == THIRD, is_new, "{command:?}");
+            assert_eq!(command.format() == 3, is_new, "{command:?}");
         }
     }
     let settings = ZkImportStep::SourceSettings { settings: Default::default(), observed: false };
-    assert_eq!(step(settings).format(), THIRD);
+    assert_eq!(step(settings).format(), 3);
 }

@@ -36,7 +36,7 @@ fn shared(format: u32) -> Played {
 
 #[test]
 fn a_restore_of_the_owner_repeats_no_run_of_a_subscriber_and_loses_no_message() {
-    for (format, expected) in [(THIRD, (2, Some(3), None)), (FORMAT, (0, Some(5), Some(0)))] {
+    for (format, expected) in [(3, (2, Some(3), None)), (FORMAT, (0, Some(5), Some(0)))] {
         let mut played = shared(format);
         let saved = own_part(&played);
         send(&mut played, 2);
@@ -84,7 +84,7 @@ fn a_restore_of_the_cluster_keeps_topics_unless_asked() {
 
 #[test]
 fn a_restore_of_the_cluster_keeps_the_progress_of_schedules_and_a_revocation() {
-    for format in [THIRD, FORMAT] {
+    for format in [3, FORMAT] {
         let mut played = Played::in_format(format, "job: a\nimage: a\ntrigger: { every: 1h }");
         let job: JobId = "a".parse().unwrap();
         let due = |expected: Option<Timestamp>, next| RunChange::Due {
@@ -103,7 +103,7 @@ fn a_restore_of_the_cluster_keeps_the_progress_of_schedules_and_a_revocation() {
         played.change(due(Some(Timestamp(3_600_000)), 7_200_000)).unwrap();
         played.change(RunChange::Hook { job: job.clone(), hook: None }).unwrap();
         played.start("a", &[]).unwrap();
-        let expected = if format == THIRD { saved.clone() } else { played.state.clone() };
+        let expected = if format == 3 { saved.clone() } else { played.state.clone() };
         restore(&mut played, &saved, false).unwrap();
         assert_eq!(played.state.runs().workflow_state(&job), expected.runs().workflow_state(&job));
     }
