@@ -525,6 +525,7 @@ fn messages() {
         volume_roots: vec!["/srv".to_owned()],
         port_range: (20_000, 30_000),
         version: "0.1.0".to_owned(),
+        capabilities: None,
     };
     let inputs = [
         [vec![0], to_bytes(&assignment).unwrap()].concat(),

@@ -304,6 +304,7 @@ fn placement_rules_are_kept_and_a_drain_moves_work_away() {
     }
     cluster.orch(&["node", "eligible", "n1"]).ok();
     cluster.orch(&["node", "status", "n1"]).ok().says(&["n1", "web"]);
+    cluster.orch(&["node", "status", "n1", "-o", "json"]).ok().says(&["checks_volumes"]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod autoscale;
 mod alerts;
 mod bounds;
 mod budgets;
+mod capabilities;
 mod checks;
 mod entries;
 mod expose;

@@ -16,6 +16,7 @@ pub mod allocation;
 pub mod anomaly;
 pub mod autoscale;
 pub mod backup;
+pub mod capability;
 pub mod certificate;
 pub mod checks;
 pub mod chronos;

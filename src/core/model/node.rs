@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::capability::{Capabilities, Capability};
 use super::fetch::MESOS_SANDBOX;
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
 use super::name::NodeName;
@@ -41,6 +42,9 @@ pub struct NodeSpec {
     /// The agent's version.
     #[serde(default)]
     pub version: String,
+    /// What the agent can do; none from releases up to 0.4, and below format 5. See [`Self::can`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Capabilities>,
 }
 
 impl NodeSpec {
@@ -48,8 +52,8 @@ impl NodeSpec {
     pub const PRIVILEGED: &str = "privileged";
     /// The attribute with the address at which other hosts reach the node, if `address` is a name.
     pub const IP: &str = "ip";
-    /// The attribute of nodes whose agents know the options of tasks; those of release 0.1.0 would
-    /// ignore them.
+    /// The attribute from which [`Capability::TaskOptions`] is derived. Agents still send it, for
+    /// clusters below format 5.
     pub const OPTIONS: &str = "task.options";
     /// The address of simulated nodes. It never resolves, so that no host gets their traffic.
     pub const SIMULATED_ADDRESS: &str = "simulated.invalid";
@@ -67,53 +71,27 @@ impl NodeSpec {
         }
     }
 
-    /// Whether its agent labels volumes and networks with their owner.
-    pub fn labels_owners(&self) -> bool {
-        self.is_at_least_0_3()
+    /// Whether its agent has a capability.
+    pub fn can(&self, capability: Capability) -> bool {
+        match &self.capabilities {
+            Some(sent) => sent.contains(capability),
+            None => capability.is_derived(&self.version, &self.attributes),
+        }
     }
 
-    /// Whether its agent reports images, runs their checks and keeps anonymous volumes.
-    pub fn inspects_images(&self) -> bool {
-        self.is_at_least_0_3()
-    }
-
-    /// Whether its agent reports `$ORCH_USAGE` of steps.
-    pub fn reports_usage(&self) -> bool {
-        self.is_at_least_0_3()
-    }
-
-    /// Whether its agent can run the tasks of Mesos frameworks.
-    pub fn runs_framework_tasks(&self) -> bool {
-        self.is_at_least_0_3()
-    }
-
-    /// Whether its agent knows `default_working_dir`.
-    pub fn has_default_working_dir(&self) -> bool {
-        self.is_at_least_0_3() && !self.version.starts_with("0.3.")
-    }
-
-    /// Whether its agent reports and checks the identities of volumes.
-    pub fn checks_volumes(&self) -> bool {
-        self.has_default_working_dir()
-    }
-
-    /// Whether its agent gives canaries their own series, and knows `metrics.job`.
-    pub fn labels_canaries(&self) -> bool {
-        self.has_default_working_dir()
+    /// Whether an agent of this version has registered it, and its capabilities are not stored.
+    pub fn awaits_capabilities(&self, version: &str) -> bool {
+        self.capabilities.is_none() && self.version == version
     }
 
     /// Whether its agent can list volumes.
     pub fn lists_volumes(&self) -> bool {
-        self.is_at_least_0_3() && !self.is_simulated()
+        self.can(Capability::ListsVolumes) && !self.is_simulated()
     }
 
     /// Whether its agent has reached a container engine since its start.
     pub fn has_engine(&self) -> bool {
         self.runtimes.contains("docker") || self.attributes.contains_key("docker.version")
-    }
-
-    fn is_at_least_0_3(&self) -> bool {
-        !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }
 
     /// The first option of a task that the node can't fulfill, and what it lacks.
@@ -123,35 +101,36 @@ impl NodeSpec {
             check.has_unpublished_port()
                 || (check.unhealthy_after.is_some() && !task.is_from_marathon())
         };
-        if !self.is_at_least_0_3() {
-            let newer = [
-                (task.is_from_framework(), "Mesos sandbox"),
-                (task.checks().any(is_newer), "healthcheck"),
-                (task.is_process_with_volumes(), "volumes"),
-                (task.names_mesos_sandbox(), "sandbox"),
-                (task.resources.gpu_milli > 0, "share of a GPU"),
-            ];
-            if let Some((_, key)) = newer.into_iter().find(|(is_set, _)| *is_set) {
-                return Some((key, "a newer agent"));
-            }
-        }
         // Mesos' tasks start there as they did before.
         let default_dir = task.options.default_working_dir.as_ref();
-        if default_dir.is_some_and(|dir| dir != MESOS_SANDBOX) && !self.has_default_working_dir() {
-            return Some(("default_working_dir", "a newer agent"));
-        }
-        if task.options.metrics_job().is_some() && !self.labels_canaries() {
-            return Some(("metrics.job", "a newer agent"));
+        let has_default_dir = default_dir.is_some_and(|dir| dir != MESOS_SANDBOX);
+        let lacks = |capability| !self.can(capability);
+        let newer = [
+            (lacks(Capability::RunsFrameworkTasks) && task.is_from_framework(), "Mesos sandbox"),
+            (lacks(Capability::ExtendedHealthChecks) && task.checks().any(is_newer), "healthcheck"),
+            (lacks(Capability::ProcessVolumes) && task.is_process_with_volumes(), "volumes"),
+            (lacks(Capability::MountsSandbox) && task.names_mesos_sandbox(), "sandbox"),
+            (lacks(Capability::SharesGpus) && task.resources.gpu_milli > 0, "share of a GPU"),
+            (lacks(Capability::DefaultWorkingDir) && has_default_dir, "default_working_dir"),
+            (
+                lacks(Capability::LabelsCanaries) && task.options.metrics_job().is_some(),
+                "metrics.job",
+            ),
+        ];
+        if let Some((_, key)) = newer.into_iter().find(|(is_unsupported, _)| *is_unsupported) {
+            return Some((key, "a newer agent"));
         }
         let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);
         let has_own = has_own.then_some("volume of its own");
         let is_compose = task.legacy_environment == Some(LegacyEnvironment::Compose);
         let is_compose = is_compose.then_some("legacy_environment: compose");
         let option = task.options.key().or(has_own).or(is_compose)?;
-        if !self.attributes.contains_key(Self::OPTIONS) {
+        if lacks(Capability::TaskOptions) {
             return Some((option, "a newer agent"));
         }
-        if let Some(option) = task.options.key_of_format_3().filter(|_| !self.is_at_least_0_3()) {
+        if lacks(Capability::ExtendedTaskOptions)
+            && let Some(option) = task.options.key_of_format_3()
+        {
             return Some((option, "a newer agent"));
         }
         let (key, _) = task.options.host_access()?;
@@ -310,6 +289,7 @@ impl Node {
                 volume_roots: vec!["/srv".into()],
                 port_range: (20_000, 32_000),
                 version: "0.1.0".into(),
+                capabilities: None,
             },
             state: NodeState::Ready,
             reason: Reason::NONE,

@@ -1,5 +1,6 @@
 //! A proxy's settings and status report.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::address::AddressRange;
+use super::capability::{Capabilities, Capability};
 use super::expose::HostPattern;
 use super::job::JobSpec;
 use super::name::{GroupName, JobId, NodeName};
@@ -103,6 +105,19 @@ pub struct ProxyStatus {
     /// It has stopped, and this is its last report.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_left: bool,
+    /// What it can do; none from releases up to 0.4. See [`Self::can`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Capabilities>,
+}
+
+impl ProxyStatus {
+    /// Whether the proxy has a capability.
+    pub fn can(&self, capability: Capability) -> bool {
+        match &self.capabilities {
+            Some(sent) => sent.contains(capability),
+            None => capability.is_derived(&self.version, &BTreeMap::new()),
+        }
+    }
 }
 
 /// A proxy in the state, so that its silence outlasts a change of leader.
@@ -114,6 +129,9 @@ pub struct ProxyRecord {
     /// `Lost`: it sends no reports, and may still serve.
     pub state: NodeState,
     pub state_since: Timestamp,
+    /// What it can do, by its last report; none for releases up to 0.4, and below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Capabilities>,
 }
 
 impl ProxyRecord {

@@ -367,6 +367,9 @@ impl ApplyContext<'_> {
             Command::GiveUpAllocs { allocs } => self.give_up_allocs(allocs),
             Command::EndProbation { node } => self.end_probation(node),
             Command::SetNodeFault { node, fault } => self.set_node_fault(node, fault.as_deref()),
+            Command::SetNodeCapabilities { node, version, capabilities } => {
+                self.set_node_capabilities(node, version, capabilities)
+            }
             Command::Zk(batch) => self.zk_requests(batch),
             Command::ExpireZkSessions { sessions } => self.zk_expire(sessions),
             Command::ImportZk { name, step } => self.zk_import(name, step),

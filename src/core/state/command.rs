@@ -32,6 +32,7 @@ use super::topics::TopicChange;
 use super::variables::VariableChange;
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::model::allocation::{AllocReport, StopReason};
+use crate::model::capability::Capabilities;
 use crate::model::deployment::DeploymentId;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName, TaskName};
@@ -407,6 +408,13 @@ pub enum Command {
     Restore { length: u64, checksum: u64, options: super::RestoreOptions },
     /// Changes a backup, or one of its runs.
     ChangeBackup(Box<super::backups::BackupChange>),
+    /// Adds the capabilities that were left out when a node registered below format 5.
+    SetNodeCapabilities {
+        node: NodeName,
+        /// That of the agent which sent them. If the node has another by now, nothing changes.
+        version: String,
+        capabilities: Capabilities,
+    },
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -498,6 +506,7 @@ impl Command {
             Self::SetTime { .. } => "set_time",
             Self::RecordBackup => "record_backup",
             Self::SetNodeFault { .. } => "set_node_fault",
+            Self::SetNodeCapabilities { .. } => "set_node_capabilities",
         })
     }
 

@@ -40,6 +40,7 @@ impl State {
                 work::of(change) + rows(self.nodes.len(), SCAN)
             }
             Command::RegisterNode { spec } => work::of(spec),
+            Command::SetNodeCapabilities { capabilities, .. } => work::of(capabilities),
             _ => 0,
         })
     }

@@ -94,6 +94,8 @@ impl Command {
     /// job types that were added later count too.
     pub fn format(&self) -> u32 {
         match_command!(self, |change| change.format(), {
+            Self::RegisterNode { spec } if spec.capabilities.is_some() => Rule::Capabilities.format(),
+            Self::SetNodeCapabilities { .. } => Rule::Capabilities.format(),
             Self::ChangeProject { change: ProjectChange::Name { name, .. }, .. }
                 if name.kind == NameKind::Job =>
             {

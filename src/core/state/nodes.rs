@@ -11,6 +11,7 @@ use crate::limits::{
     PROBATION_WITHIN_MS, REQUEST_WORK_MAX, START_PROBATION_MS,
 };
 use crate::model::allocation::{AllocStatus, Desired};
+use crate::model::capability::Capabilities;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeFault, NodeSpec, NodeState};
@@ -18,6 +19,14 @@ use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 
 impl State {
+    /// A node's description as this cluster proposes and stores it.
+    pub fn stored_spec(&self, mut spec: NodeSpec) -> NodeSpec {
+        if !self.has(Rule::Capabilities) {
+            spec.capabilities = None;
+        }
+        spec
+    }
+
     /// Adds or updates a node in its table and the index of drains.
     pub(super) fn insert_node(&mut self, node: Node) {
         for (index, is_in) in [
@@ -96,6 +105,20 @@ impl ApplyContext<'_> {
             self.doubt_volumes(name);
         } else if let Some(since) = lost_since {
             self.recover_allocs(name, since);
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn set_node_capabilities(
+        &mut self,
+        name: &NodeName,
+        version: &str,
+        capabilities: &Capabilities,
+    ) -> Result<Reply, Rejected> {
+        let mut node = self.require_node(name)?;
+        if node.awaits_capabilities(version) {
+            node.capabilities = Some(capabilities.clone());
+            self.put_node(node, NodeChange::Registered);
         }
         Ok(Reply::Done)
     }

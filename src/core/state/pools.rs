@@ -54,6 +54,11 @@ impl Change for PoolChange {
     }
 
     fn format(&self) -> u32 {
+        if let Self::Decide(_, decision) = self
+            && decision.status.template.as_ref().is_some_and(|node| node.capabilities.is_some())
+        {
+            return Rule::Capabilities.format();
+        }
         Rule::Pools.format()
     }
 

@@ -10,6 +10,7 @@ use super::format::Rule;
 use super::table::{Change, Table};
 use super::time::change_each;
 use super::{ApplyContext, Command, Rejected, Reply, State, cost};
+use crate::model::capability::Capabilities;
 use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, NodeName};
 use crate::model::node::NodeState;
@@ -23,6 +24,8 @@ pub enum ProxyChange {
     /// A known proxy is lost, or has left.
     SetState(NodeName, NodeState),
     Remove(NodeName),
+    /// A known proxy reports other capabilities; none after a downgrade to release 0.4.
+    SetCapabilities(NodeName, Option<Capabilities>),
 }
 
 impl From<ProxyChange> for Command {
@@ -37,7 +40,10 @@ impl Change for ProxyChange {
     }
 
     fn format(&self) -> u32 {
-        Rule::ProxyRecords.format()
+        match self {
+            Self::Report(..) | Self::SetState(..) | Self::Remove(_) => Rule::ProxyRecords.format(),
+            Self::SetCapabilities(..) => Rule::Capabilities.format(),
+        }
     }
 
     fn base_work(&self, _: &State) -> u64 {
@@ -56,8 +62,16 @@ impl Change for ProxyChange {
                 let removed = table.0.remove(name).map(|_| Reply::Done);
                 return removed.ok_or_else(|| Rejected::not_found("proxy", name));
             }
+            Self::SetCapabilities(name, capabilities) => {
+                if let Some(known) = table.0.get_mut(name) {
+                    Arc::make_mut(known).capabilities.clone_from(capabilities);
+                }
+                return Ok(Reply::Done);
+            }
         };
-        table.put_row(Arc::new(ProxyRecord { name: name.clone(), groups, state, state_since }));
+        let capabilities = table.0.get(name).and_then(|known| known.capabilities.clone());
+        let record = ProxyRecord { name: name.clone(), groups, state, state_since, capabilities };
+        table.put_row(Arc::new(record));
         Ok(Reply::Done)
     }
 }

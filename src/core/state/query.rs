@@ -10,6 +10,7 @@ use super::certificates::CertificateTable;
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{Allocation, Assignment, Desired};
+use crate::model::capability::Capability;
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::gpu::GpuUse;
 use crate::model::job::{JobSpec, Protocol, TaskSpec};
@@ -341,7 +342,7 @@ impl State {
     /// An older agent gets the working directories of its release. A newer one also gets the sandbox
     /// for apps that were stored without it: changing their jobs instead would restart their tasks.
     fn adapt_working_dirs(&self, alloc: &Allocation, spec: &mut Arc<JobSpec>) {
-        if self.node(&alloc.node).is_some_and(|node| !node.has_default_working_dir()) {
+        if self.node(&alloc.node).is_some_and(|node| !node.can(Capability::DefaultWorkingDir)) {
             if spec.needs_format_4() {
                 Arc::make_mut(spec).tasks.iter_mut().for_each(TaskSpec::translate_for_format_3);
             }

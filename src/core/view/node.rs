@@ -59,6 +59,9 @@ pub struct NodeStatus {
     /// The row of the list.
     #[serde(flatten)]
     pub row: NodeRow,
+    /// The names of what its agent can do; absent for releases up to 0.4, and below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Vec<String>>,
     /// Directories from which host paths may be mounted.
     pub volume_roots: Vec<String>,
     /// First and last host port for jobs.

@@ -14,6 +14,9 @@ pub struct ProxyRow {
     pub address: String,
     /// Its release.
     pub version: String,
+    /// The names of what it can do; absent for releases up to 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Vec<String>>,
     /// When it was started.
     pub started_at: Time,
     /// Number of service ports that it proxies.

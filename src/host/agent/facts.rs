@@ -10,6 +10,7 @@ use super::docker::EngineFacts;
 use super::error::AgentError;
 use crate::limits::{MAP_KEY_BYTES_MAX, NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX, NODE_TEXT_CHARS_MAX};
 use crate::model::agent::Config;
+use crate::model::capability::Capabilities;
 use crate::model::gpu::MODEL_ATTRIBUTE;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;
@@ -67,6 +68,7 @@ pub(super) fn node_spec(config: &Config, agent_id: u64) -> NodeSpec {
         volume_roots: config.volume_roots.iter().map(|root| root.display().to_string()).collect(),
         port_range: config.port_range,
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        capabilities: Some(Capabilities::of_agent()),
     }
 }
 

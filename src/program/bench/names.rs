@@ -280,6 +280,7 @@ fn node(number: u32) -> Result<Command, ServerError> {
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
+        capabilities: None,
     };
     Ok(Command::RegisterNode { spec })
 }

@@ -327,6 +327,7 @@ async fn connect(
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
+        capabilities: None,
     };
     describe(number, &mut spec);
     let name = spec.name.clone();

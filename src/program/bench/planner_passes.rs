@@ -88,6 +88,7 @@ impl ScheduleBench {
                 volume_roots: Vec::new(),
                 port_range: (20_000, 31_999),
                 version: String::new(),
+                capabilities: None,
             };
             bench.apply(Command::RegisterNode { spec });
         }

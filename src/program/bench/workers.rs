@@ -83,6 +83,7 @@ pub(super) async fn connect(
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
+        capabilities: None,
     };
     let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(setup)?;
     let channel = endpoint.tcp_nodelay(true).connect().await.map_err(setup)?;

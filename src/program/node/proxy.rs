@@ -17,6 +17,7 @@ use crate::config::ProxyPart;
 use crate::env::Env;
 use crate::limits::PROXY_REPORT_MS;
 use crate::model::access::{MemberId, MemberRole};
+use crate::model::capability::Capabilities;
 use crate::model::proxy::{Config, ProxyStatus};
 use crate::model::time::Timestamp;
 use crate::net::host_name;
@@ -179,6 +180,7 @@ impl StatusReporter {
             name: self.config.name.to_string(),
             address: address.map_or_else(host_name, |address| address.to_string()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            capabilities: Some(Capabilities::of_proxy()),
             started_at: self.started_at,
             services: u32::try_from(self.proxy.services()).unwrap_or(u32::MAX),
             connections: u32::try_from(measured.connections).unwrap_or(u32::MAX),

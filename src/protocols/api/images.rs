@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::view::job::FieldChange;
 use crate::control::{Context, Problem};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
+use crate::model::capability::Capability;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions};
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
@@ -182,9 +183,9 @@ fn queries_for(
         else {
             continue;
         };
-        if node.inspects_images() && nodes.len() < IMAGE_QUERY_NODES_MAX {
+        if node.can(Capability::InspectsImages) && nodes.len() < IMAGE_QUERY_NODES_MAX {
             nodes.entry(&alloc.node).or_insert(alloc);
-        } else if !node.inspects_images() && found.warnings.is_empty() {
+        } else if !node.can(Capability::InspectsImages) && found.warnings.is_empty() {
             found.warnings.push(format!(
                 "job {id}: the agent of {} is too old to check whether an image has changed; if it \
                  has: orch restart {id}",

@@ -8,13 +8,14 @@ use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::control::agents::check_release;
+use crate::control::agents::require_capability;
 use crate::control::{Context, Problem, blocking};
 use crate::files;
 use crate::http::extract::{ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
+use crate::model::capability::Capability;
 use crate::model::cluster_network::topology::PathResult;
 use crate::model::cluster_network::{
     AddressBlock, COLLISION_ATTRIBUTE, EndpointMode, NetworkId, UNREACHABLE_ATTRIBUTE,
@@ -174,7 +175,7 @@ pub(super) async fn check_paths(
 ) -> Result<Json<Page<PathRow>>, ProblemResponse> {
     let node = context.view(query.consistency).await?.state.node(&name).cloned();
     let node = node.ok_or_else(|| Problem::not_found("node", &name))?;
-    check_release(&node, "orch network check")?;
+    require_capability(&node, Capability::ChecksNetworks, "orch network check")?;
     let kind = Some(Kind::NetworkCheck(NetworkCheckRequest {}));
     let request = SessionRequest { node: name.to_string(), kind, ..SessionRequest::default() };
     let mut session = context.agents.open_session(request).await?;

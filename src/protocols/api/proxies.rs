@@ -19,6 +19,7 @@ use crate::http::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBod
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::CERTIFICATE_BYTES_MAX;
+use crate::model::capability::{Capabilities, Capability};
 use crate::model::certificate::CertificateOrigin;
 use crate::model::expose::HostPattern;
 use crate::model::job::JobSpec;
@@ -54,6 +55,7 @@ pub(super) async fn list_proxies(
         name: report.name,
         address: report.address,
         version: report.version,
+        capabilities: report.capabilities.as_ref().map(Capabilities::to_strings),
         started_at: report.started_at.into(),
         services: report.services,
         connections: report.connections,
@@ -103,7 +105,7 @@ pub(super) fn add_port_problems(
         };
         let is_named = spec.is_routed_by_name();
         for proxy in proxies {
-            if proxy.version.starts_with("0.2.")
+            if !proxy.can(Capability::RouteRules)
                 && (spec.needs_new_proxy() || !spec.rules.keys().is_empty())
             {
                 let effect =

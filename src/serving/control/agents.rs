@@ -7,8 +7,9 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 
 use crate::control::Problem;
+use crate::model::capability::Capability;
 use crate::model::name::NodeName;
-use crate::model::node::Node;
+use crate::model::node::{Node, NodeSpec};
 use crate::rpc::v1::SessionRequest;
 use crate::server::{AgentUsage, ServerHandle, SessionChannels, SessionError};
 
@@ -47,11 +48,11 @@ impl Agents for ServerHandle {
     }
 }
 
-/// Refuses a kind of session that came with release 0.3 for an older agent, which would refuse it
+/// Refuses a kind of session for an agent that lacks the capability, since the agent would refuse it
 /// without naming the remedy.
-pub fn check_release(node: &Node, what: &str) -> Result<(), Problem> {
-    let (name, version) = (&node.name, &node.version);
-    if ["0.1.", "0.2."].iter().any(|release| version.starts_with(release)) {
+pub fn require_capability(node: &Node, needed: Capability, what: &str) -> Result<(), Problem> {
+    if !node.can(needed) {
+        let NodeSpec { name, version, .. } = &node.spec;
         let why = format!("the agent of {name} ({version}) does not support {what}; upgrade it");
         return Err(Problem::from_agent("refused", why));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::capability::Capability;
 use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
@@ -96,7 +97,7 @@ fn old_agents(state: &State, spec: &JobSpec) -> Option<String> {
     let nodes: BTreeSet<_> = state.live_of(&id).map(|alloc| &alloc.node).collect();
     let old = nodes
         .into_iter()
-        .find(|name| state.node(name).is_some_and(|node| !node.inspects_images()))?;
+        .find(|name| state.node(name).is_some_and(|node| !node.can(Capability::InspectsImages)))?;
     Some(format!(
         "the agent of {old} is too old to keep anonymous volumes and to run the image's check; upgrade it"
     ))

@@ -1,5 +1,6 @@
 //! Converts nodes to the API's JSON types.
 
+use crate::model::capability::Capabilities;
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
@@ -70,6 +71,7 @@ pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) ->
     let stats = usage.nodes.get(&node.name).and_then(|info| info.stats.as_ref());
     NodeStatus {
         row: row_with_heartbeat(state, node, usage, now),
+        capabilities: node.capabilities.as_ref().map(Capabilities::to_strings),
         volume_roots: node.volume_roots.clone(),
         port_range: node.port_range,
         drain: node.drain.as_ref().map(|drain| drain::row(state, now, node, drain)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
@@ -80,7 +81,7 @@ fn scattered(id: &VolumeId, volume: &Volume) -> Option<String> {
 }
 
 fn unchecked(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
-    let node = state.node(&copy.node).filter(|node| !node.checks_volumes())?;
+    let node = state.node(&copy.node).filter(|node| !node.can(Capability::ChecksVolumes))?;
     Some(format!(
         "the agent of {} ({}) does not check before a start that volume {} is still there; upgrade it",
         node.name, node.version, id.name

@@ -201,6 +201,7 @@ impl TestApi {
             volume_roots: vec!["/srv".into()],
             port_range: (20_000, 32_000),
             version: "0.1.0".into(),
+            capabilities: None,
         };
         self.propose(Command::RegisterNode { spec }).await;
     }

@@ -72,6 +72,7 @@ fn every_protocol_reaches_its_service() {
     cluster.server("s1", &[]);
     let node = cluster.agent("n1", &["--runtime", "process"]);
     let proxy = cluster.proxy("p1", &[]);
+    assert!(cluster.wait_for_proxy("p1")["capabilities"].to_string().contains("route_rules"));
     let runtime = runtime();
     runtime.block_on(serve(node));
     cluster.run(&format!(

@@ -35,6 +35,7 @@ pub fn node(name: &str) -> NodeSpec {
         volume_roots: Vec::new(),
         port_range: (20_000, 32_000),
         version: "0.1.0".into(),
+        capabilities: None,
     }
 }
 

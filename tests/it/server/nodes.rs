@@ -1,10 +1,11 @@
 //! Nodes are lost and come back; who decides it is the planner, who notices is this room.
 
 use orch::model::allocation::{AllocStatus, Assignment};
-use orch::model::node::NodeState;
+use orch::model::capability::Capabilities;
+use orch::model::node::{NodeSpec, NodeState};
 use orch::model::time::Millis;
 use orch::server::Config;
-use orch::state::codec;
+use orch::state::{Command, State, codec};
 use tonic::Code;
 
 use super::fake_agent::{FakeAgent, node, running};
@@ -75,4 +76,30 @@ async fn what_fits_nowhere_is_placed_when_a_node_comes() {
     let run = if sync.run.is_empty() { agent.orders().await.run } else { sync.run };
     assert_eq!(run.len(), 3);
     server.state(|state| state.allocs().count() == 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_adds_missing_capabilities_and_an_older_agent_removes_them() {
+    let server = one(config()).await;
+    server.state(|state| state.format() >= 5).await;
+    let older = node("n1");
+    let sent = Some(Capabilities::of_agent());
+    let stored = |state: &State| state.node(&older.name).unwrap().capabilities.clone();
+    let spec = NodeSpec { capabilities: sent.clone(), ..older.clone() };
+    let agent = FakeAgent::attach(&server.addr, &spec).await.unwrap();
+    server.state(|state| stored(state) == sent).await;
+
+    // The row of a node that has registered below format 5.
+    server.propose(Command::RegisterNode { spec: older.clone() }).await;
+    server.state(|state| stored(state).is_none()).await;
+    let heartbeats = agent.live();
+    server.state(|state| stored(state) == sent).await;
+
+    heartbeats.abort();
+    let _ = heartbeats.await;
+    let _agent =
+        FakeAgent::attach(&server.addr, &NodeSpec { version: "0.4.0".into(), ..older.clone() })
+            .await
+            .unwrap();
+    server.state(|state| stored(state).is_none()).await;
 }

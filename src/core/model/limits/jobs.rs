@@ -240,6 +240,10 @@ pub const JOB_FILE_PATTERNS_MAX: usize = 256;
 pub const APPLIED_PATTERNS_MAX: usize = 4;
 /// GPUs of one node.
 pub const NODE_GPUS_MAX: u32 = 64;
+/// Capabilities that an agent or a proxy sends. Internal.
+pub const CAPABILITIES_MAX: usize = 128;
+/// Bytes of the name of a capability. Internal.
+pub const CAPABILITY_NAME_BYTES_MAX: usize = 64;
 
 // --- versions, events and retries ---
 

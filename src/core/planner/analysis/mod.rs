@@ -7,6 +7,7 @@ mod statistics;
 
 use super::deployments::{DeploymentMode, mode};
 use super::progress::{PendingCondition, promotable_since};
+use crate::model::capability::Capability;
 use crate::model::checks::{AttemptCounts, StepProgress, UpdateStep};
 use crate::model::deployment::Deployment;
 use crate::model::measured::Measured;
@@ -96,7 +97,9 @@ pub(super) fn step_wait(
         Some(UpdateStep::Traffic(_)) | None => {}
     }
     let mut canaries = state.live_of(id).filter(|alloc| state.is_canary(alloc));
-    let is_old = |node: &NodeName| state.node(node).is_some_and(|node| !node.labels_canaries());
+    let is_old = |node: &NodeName| {
+        state.node(node).is_some_and(|node| !node.can(Capability::LabelsCanaries))
+    };
     if let Some(canary) =
         canaries.find(|alloc| steps.spec.checks.query.is_some() && is_old(&alloc.node))
     {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::capacity::{Capacity, SMALLEST_OFFER};
 use super::subscriber::{HeldOffer, Subscriber};
+use crate::model::capability::Capability;
 use crate::model::framework::{Framework, Offer, OfferId};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::Node;
@@ -273,7 +274,7 @@ impl OfferPool {
 
     fn may_use(&self, state: &State, job: &JobId, node: &Node) -> bool {
         node.is_schedulable()
-            && node.runs_framework_tasks()
+            && node.can(Capability::RunsFrameworkTasks)
             && !self.reserved.contains(&node.name)
             && state.inactive_block(&job.project).is_none()
             && state.projects().exclusion(&job.project, node).is_none()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::allocation::Allocation;
+use crate::model::capability::Capabilities;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Node, NodeSpec};
@@ -46,6 +47,7 @@ fn expected_node(spec: &PoolSpec, status: &PoolStatus, name: &NodeName) -> NodeS
         },
         volume_roots: vec!["/".to_owned()],
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        capabilities: Some(Capabilities::of_agent()),
         ..Node::example("n").spec
     });
     node.attributes.insert("hostname".to_owned(), name.to_string());
@@ -93,8 +95,8 @@ impl Trial {
         }
         for name in names {
             if self.state.node(name).is_none() {
-                self =
-                    self.after(Command::RegisterNode { spec: expected_node(spec, status, name) });
+                let spec = self.state.stored_spec(expected_node(spec, status, name));
+                self = self.after(Command::RegisterNode { spec });
             }
         }
         let jobs = self.state.jobs().filter(|(_, job)| job.spec().kind == JobKind::System);

@@ -9,10 +9,11 @@ use super::gpus::has_devices;
 use super::node_table::NodeIndex;
 use super::ports::port_refusal;
 use super::spread::ReplicaSpread;
+use crate::model::capability::Capability;
 use crate::model::constraint::Constraint;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
-use crate::model::node::{Node, NodeSpec, NodeState};
+use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ResourceKind, Resources};
 use crate::model::time::Timestamp;
 use crate::state::projects::{NodeExclusion, PlacementBlock};
@@ -351,10 +352,10 @@ fn requirement_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
             return Some(NodeRefusal::Constraint { rule: rule.to_string() });
         }
     }
-    if spec.restart.until_success && !node.attributes.contains_key(NodeSpec::OPTIONS) {
+    if spec.restart.until_success && !node.can(Capability::TaskOptions) {
         return Some(NodeRefusal::Option { option: "restart.condition", needs: "a newer agent" });
     }
-    if spec.placement.has_patterns() && !node.attributes.contains_key(NodeSpec::OPTIONS) {
+    if spec.placement.has_patterns() && !node.can(Capability::TaskOptions) {
         return Some(NodeRefusal::Option { option: "constraints with =~", needs: "a newer agent" });
     }
     for task in &spec.tasks {
@@ -400,10 +401,10 @@ pub(super) fn kind_refusal(
     request: &PlacementRequest<'_>,
     node: &Node,
 ) -> Option<NodeRefusal> {
-    if request.step.is_some() && !node.reports_usage() && request.is_budgeted(state) {
+    if request.step.is_some() && !node.can(Capability::ReportsUsage) && request.is_budgeted(state) {
         return Some(NodeRefusal::Option { option: "budget", needs: "a newer agent" });
     }
-    if request.step.is_some() && !node.attributes.contains_key(NodeSpec::OPTIONS) {
+    if request.step.is_some() && !node.can(Capability::TaskOptions) {
         return Some(NodeRefusal::Option { option: "steps", needs: "a newer agent" });
     }
     status_refusal(node)
@@ -484,7 +485,7 @@ mod tests {
         let refusal = |version: &str, support: &str| {
             let mut node = Node::example("n1");
             node.version = version.into();
-            node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+            node.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());
             node.attributes.insert(SUPPORT_ATTRIBUTE.into(), support.into());
             refusal_of_job(&spec, &node).map(|why| why.to_string()).unwrap_or_default()
         };

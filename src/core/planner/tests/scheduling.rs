@@ -57,6 +57,21 @@ fn gang(name: &str, runs: u32) -> String {
 }
 
 #[test]
+fn the_capabilities_of_an_agent_count_instead_of_its_version() {
+    let mut cluster = with_gpus(1);
+    let mut spec = cluster.state.nodes().next().unwrap().spec.clone();
+    spec.capabilities = Some(BTreeSet::<String>::new().into());
+    cluster.apply(Command::RegisterNode { spec: spec.clone() });
+    assert_eq!(start(&mut cluster, ["job: half, resources: { gpu: 0.5 }"]), [0]);
+
+    spec.version = "0.1.0".into();
+    spec.capabilities = Some(crate::model::capability::Capabilities::of_agent());
+    cluster.apply(Command::RegisterNode { spec });
+    cluster.settle();
+    assert_eq!(cluster.running("half").len(), 1);
+}
+
+#[test]
 fn two_gangs_take_turns_instead_of_splitting_the_cluster() {
     let mut cluster = with_gpus(2);
     assert_eq!(start(&mut cluster, [gang("a", 3).as_str(), gang("b", 3).as_str()]), [3, 0]);

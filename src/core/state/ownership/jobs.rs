@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{OwnershipTable, SeparationExceptions};
 use crate::limits::{CHECK_WORK_MS, PROJECT_NAMES_MAX};
+use crate::model::capability::Capability;
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::marathon::LABEL_ID;
 use crate::model::name::{JobId, ProjectName};
@@ -234,7 +235,7 @@ impl ApplyContext<'_> {
                     // Older agents make volumes without a label.
                     let unlabelled = *unlabelled.get_or_insert_with(|| {
                         self.work.add_each(self.state.nodes.len(), cost::SCAN);
-                        self.state.nodes.values().any(|node| !node.labels_owners())
+                        self.state.nodes.values().any(|node| !node.can(Capability::LabelsOwners))
                     });
                     let owner = name.named_after().unwrap_or_else(|| spec.project.clone());
                     NameClaim::new(owner, adopts || external || unlabelled)

@@ -9,6 +9,7 @@ use super::{Case, case};
 use crate::jute::request::CreateRequest;
 use crate::jute::{Acl, Field as _, Op};
 use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
+use crate::model::capability::Capabilities;
 use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
@@ -99,6 +100,18 @@ pub(super) const CASES: &[Case] = &[
         cluster.full_entry(|id| Command::SetNodeFault {
             node: parsed("n0"),
             fault: Some(id.to_string()),
+        })
+    }),
+    case("a full entry", |cluster| {
+        cluster.add_nodes();
+        let nodes: Vec<_> = cluster.state.nodes().collect();
+        cluster.full_entry(|id| {
+            let node = nodes[id % nodes.len()];
+            Command::SetNodeCapabilities {
+                node: node.name.clone(),
+                version: node.version.clone(),
+                capabilities: Capabilities::of_agent(),
+            }
         })
     }),
     case("the leader's znode below 127 new ones", |_| {

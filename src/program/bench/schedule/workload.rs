@@ -133,5 +133,6 @@ pub(super) fn node(number: u32) -> Result<NodeSpec, NameError> {
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
+        capabilities: None,
     })
 }

@@ -10,12 +10,13 @@ use tokio::sync::Semaphore;
 
 use super::catalog::{VolumeCatalog, base_name};
 use crate::api::{files, page};
-use crate::control::agents::check_release;
+use crate::control::agents::require_capability;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{ListScope, Params};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::NODE_VOLUMES_MAX;
+use crate::model::capability::Capability;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::rpc::v1::session_frame::Frame;
@@ -48,7 +49,7 @@ pub(super) fn known_node(state: &ClusterState, name: &str) -> Result<NodeName, P
 
 /// Whether its agent can list any volumes.
 fn has_volumes(node: &Node) -> bool {
-    node.has_engine() || (node.checks_volumes() && !node.is_simulated())
+    node.has_engine() || (node.can(Capability::ChecksVolumes) && !node.is_simulated())
 }
 
 /// Opens a session, and returns it with its first frame.
@@ -60,14 +61,16 @@ pub(super) async fn open(
     let name = &node.name;
     let why = match request.process {
         _ if node.state == NodeState::Lost => Some("is lost"),
-        true if !node.checks_volumes() => Some("needs a newer agent for the volumes of processes"),
+        true if !node.can(Capability::ChecksVolumes) => {
+            Some("needs a newer agent for the volumes of processes")
+        }
         false if !node.has_engine() => Some("has no Docker engine"),
         _ => None,
     };
     if let Some(why) = why {
         return Err(Problem::conflict(format!("node {name} {why}; see: orch node status {name}")));
     }
-    check_release(node, "orch volume")?;
+    require_capability(node, Capability::ListsVolumes, "orch volume")?;
     let kind = Some(Kind::Volume(request));
     let request = SessionRequest { node: name.to_string(), kind, ..SessionRequest::default() };
     let mut session = context.agents.open_session(request).await?;
@@ -87,7 +90,7 @@ pub(super) async fn on_node(
     sizes: bool,
 ) -> Result<Vec<EngineVolume>, Problem> {
     let _permit = IN_FLIGHT.acquire().await;
-    let process = !node.has_engine() && node.checks_volumes();
+    let process = !node.has_engine() && node.can(Capability::ChecksVolumes);
     let request =
         VolumeRequest { name: name.to_owned(), sizes, process, ..VolumeRequest::default() };
     let answer = tokio::time::timeout(RESPONSE_TIMEOUT, open(context, node, request)).await;
@@ -169,8 +172,8 @@ pub(crate) async fn list_volumes(
             let project =
                 catalog.project_of(&volume, &caller).filter(|it| wanted(&volume.name, it))?;
             // An older agent does not list the volumes of processes.
-            let is_absent =
-                is_absent && (!volume.process || catalog.state.node(&node)?.checks_volumes());
+            let is_absent = is_absent
+                && (!volume.process || catalog.state.node(&node)?.can(Capability::ChecksVolumes));
             let mut row = catalog.row(volume, &node, &project, &caller)?;
             match &mut row.record {
                 Some(record) if is_absent && (record.disposable || record.status == "new") => {

@@ -116,6 +116,7 @@ impl AgentService {
     /// Registers the node as described by its agent, and waits until this server has applied it.
     async fn register(&self, spec: NodeSpec, term: u64) -> Result<(), Status> {
         let state = self.inner.consensus.views().borrow().state.clone();
+        let spec = state.stored_spec(spec);
         let known = state
             .node(&spec.name)
             .is_some_and(|node| node.state == NodeState::Ready && node.spec == spec);
@@ -172,9 +173,8 @@ impl v1::agents_server::Agents for AgentService {
             validate::unmixed_nodes(&view, &spec)?;
             validate::node_ownership(&view, &self.inner.peers.borrow(), &spec, hello.renamed)?;
         }
-        let (node, agent_id) = (spec.name.clone(), spec.agent_id);
         let fetches_images = hello.fetches_images;
-        while_busy(&self.inner, self.register(spec, leadership.term)).await?;
+        while_busy(&self.inner, self.register(spec.clone(), leadership.term)).await?;
 
         let (heartbeat_tx, heartbeat_rx) =
             watch::channel(LastHeartbeat { at: Instant::now(), stats: None });
@@ -182,8 +182,8 @@ impl v1::agents_server::Agents for AgentService {
         let (end, ended) = oneshot::channel();
         let over = CancellationToken::new();
         let attach = RegisteredAgent {
-            node: node.clone(),
-            agent_id,
+            node: spec.name.clone(),
+            agent_id: spec.agent_id,
             last_heartbeat: heartbeat_rx,
             out: out.clone(),
             end,
@@ -196,8 +196,7 @@ impl v1::agents_server::Agents for AgentService {
                 .collect(),
         };
         let term = leadership.term;
-        let reader =
-            AgentReader::new(self.inner.clone(), node, agent_id, term, heartbeat_tx, out, over);
+        let reader = AgentReader::new(self.inner.clone(), spec, term, heartbeat_tx, out, over);
         let (attached, answer) = oneshot::channel();
         // A separate task: this future is dropped if the agent disconnects, and cleanup must still
         // run.

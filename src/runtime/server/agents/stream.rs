@@ -21,8 +21,9 @@ use crate::limits::{
     REPORTS_PER_PROPOSAL_BYTES, REPORTS_PER_PROPOSAL_MAX, REPORTS_WAITING_BYTES_MAX,
 };
 use crate::model::allocation::AllocReport;
+use crate::model::capability::Capabilities;
 use crate::model::name::{AllocId, NodeName};
-use crate::model::node::NodeState;
+use crate::model::node::{NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::planner::NodeImages;
 use crate::rpc::v1::from_agent;
@@ -150,9 +151,12 @@ type InFlight = BoxFuture<'static, (Option<u64>, Result<(), ProposeError>)>;
 /// Reads the messages of one agent.
 pub(crate) struct AgentReader {
     inner: Arc<Inner>,
-    fault_proposal: Option<tokio::task::JoinHandle<()>>,
+    /// The last proposal that followed from a heartbeat.
+    heartbeat_proposal: Option<tokio::task::JoinHandle<()>>,
     node: NodeName,
     agent_id: u64,
+    version: String,
+    capabilities: Option<Capabilities>,
     /// The term in which the agent connected. A report must never be applied after those that the
     /// agent sends to a later leader, since it would override them.
     term: u64,
@@ -166,8 +170,7 @@ pub(crate) struct AgentReader {
 impl AgentReader {
     pub(crate) fn new(
         inner: Arc<Inner>,
-        node: NodeName,
-        agent_id: u64,
+        spec: NodeSpec,
         term: u64,
         last_heartbeat: watch::Sender<LastHeartbeat>,
         out: mpsc::Sender<Box<Message>>,
@@ -176,9 +179,11 @@ impl AgentReader {
         let backlog = ReportQueue::default();
         Self {
             inner,
-            fault_proposal: None,
-            node,
-            agent_id,
+            heartbeat_proposal: None,
+            node: spec.name,
+            agent_id: spec.agent_id,
+            version: spec.version,
+            capabilities: spec.capabilities,
             term,
             last_heartbeat,
             out,
@@ -296,6 +301,7 @@ impl AgentReader {
                 if let Some(stats) = &mut stats {
                     self.record_fault(std::mem::take(&mut stats.fault));
                 }
+                self.record_capabilities();
                 for millis in stats.iter().flat_map(|s| &s.start_millis).take(HEARTBEAT_STARTS_MAX)
                 {
                     let seconds = f64::from(*millis) / 1000.0;
@@ -365,14 +371,37 @@ impl AgentReader {
         let Some(node) = state.node(&self.node) else { return };
         if !state.has(Rule::NodeFaults)
             || node.fault.as_ref().map_or("", |known| &known.message) == fault
-            || self.fault_proposal.as_ref().is_some_and(|task| !task.is_finished())
         {
             return;
         }
         let fault = Some(fault).filter(|fault| !fault.is_empty());
-        let command = Command::SetNodeFault { node: self.node.clone(), fault };
-        let (consensus, term) = (self.inner.consensus.clone(), self.term);
-        self.fault_proposal = Some(tokio::spawn(async move {
+        self.propose_unless_busy(Command::SetNodeFault { node: self.node.clone(), fault });
+    }
+
+    /// Proposes the agent's capabilities if the format was raised after its registration. Heartbeats
+    /// spread these proposals over their interval, and repeat one that fails.
+    fn record_capabilities(&mut self) {
+        let Some(capabilities) = &self.capabilities else { return };
+        let state = self.inner.consensus.views().borrow().state.clone();
+        let Some(node) = state.node(&self.node) else { return };
+        if state.has(Rule::Capabilities) && node.awaits_capabilities(&self.version) {
+            let command = Command::SetNodeCapabilities {
+                node: self.node.clone(),
+                version: self.version.clone(),
+                capabilities: capabilities.clone(),
+            };
+            self.propose_unless_busy(command);
+        }
+    }
+
+    /// Proposes a command in the background, unless that of an earlier heartbeat is in flight.
+    fn propose_unless_busy(&mut self, command: Command) {
+        if self.heartbeat_proposal.as_ref().is_some_and(|task| !task.is_finished()) {
+            return;
+        }
+        let consensus = self.inner.consensus.clone();
+        let term = self.term;
+        self.heartbeat_proposal = Some(tokio::spawn(async move {
             drop(consensus.propose_one_in_term(term, command.into()).await);
         }));
     }

@@ -154,6 +154,9 @@ pub(crate) fn node_spec(bytes: &[u8]) -> Result<NodeSpec, Status> {
     if spec.attributes.keys().any(|key| key.is_empty() || key.len() > MAP_KEY_BYTES_MAX) {
         return Err(invalid(format!("attribute names must have 1 to {MAP_KEY_BYTES_MAX} bytes")));
     }
+    if let Some(capabilities) = &spec.capabilities {
+        capabilities.validate().map_err(invalid)?;
+    }
     let (first, last) = spec.port_range;
     if first == 0 || first > last {
         return Err(invalid(format!("{first}-{last} is not a valid port range")));
@@ -333,7 +336,10 @@ pub(crate) fn is_last(frame: &v1::SessionFrame) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+    use crate::limits::{CAPABILITIES_MAX, CAPABILITY_NAME_BYTES_MAX};
     use crate::model::node::Node;
     use proptest::prelude::*;
     use tonic::Code;
@@ -351,7 +357,15 @@ mod tests {
     #[test]
     fn a_node_beyond_a_bound_is_refused() {
         type Breaking = fn(&mut NodeSpec);
-        let breaks: [Breaking; 7] = [
+        let breaks: [Breaking; 9] = [
+            |spec| {
+                let names: BTreeSet<_> = (0..=CAPABILITIES_MAX).map(|i| i.to_string()).collect();
+                spec.capabilities = Some(names.into());
+            },
+            |spec| {
+                let names = BTreeSet::from(["x".repeat(CAPABILITY_NAME_BYTES_MAX + 1)]);
+                spec.capabilities = Some(names.into());
+            },
             |spec| spec.agent_id = 0,
             |spec| spec.resources.gpu = NODE_GPUS_MAX + 1,
             |spec| spec.port_range = (10, 9),

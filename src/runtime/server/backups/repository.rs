@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::limits::SESSION_QUEUE_MAX;
 use crate::model::backup::{BackupPlan, BackupTarget};
+use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::rpc;
@@ -79,7 +80,7 @@ impl<'r> BackupRepository<'r> {
         let why = match name.parse().ok().and_then(|name| state.node(&name)) {
             None => "not found",
             Some(node) if node.state == NodeState::Lost => "is lost",
-            Some(node) if !node.checks_volumes() => "needs a newer agent for backups",
+            Some(node) if !node.can(Capability::ChecksVolumes) => "needs a newer agent for backups",
             Some(_) => return Ok(()),
         };
         Err(format!("node {name} {why}; see: orch node ls"))

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::MetricsReader;
 use crate::alerts::RuleSource as _;
+use crate::model::capability::Capability;
 use crate::model::measured::Measured;
 use crate::model::name::JobId;
 use crate::series::names::{CANARY, INSTANCE, JOB, UP};
@@ -87,7 +88,7 @@ async fn missing_canary(
         // Earlier samples are those of an earlier canary.
         let since = alloc.created_at.0.cast_signed();
         let own = |time: i64| (alloc.node.as_str(), Some(alloc.index), time);
-        state.node(&alloc.node).is_some_and(|node| node.labels_canaries())
+        state.node(&alloc.node).is_some_and(|node| node.can(Capability::LabelsCanaries))
             && measured.range(own(since)..=own(i64::MAX)).next().is_none()
     });
     Ok(missing.map(|alloc| {

@@ -95,6 +95,12 @@ impl ProxyReports {
         }
         let is_full = table.all().nth(PROXIES_MAX).is_some();
         for (name, (_, report)) in self.recent().iter() {
+            if state.has(Rule::Capabilities)
+                && table.get(name).is_some_and(|known| known.capabilities != report.capabilities)
+            {
+                let capabilities = report.capabilities.clone();
+                changes.push(ProxyChange::SetCapabilities(name.clone(), capabilities));
+            }
             let change = match table.get(name) {
                 Some(known) if report.has_left && known.state != NodeState::Left => {
                     ProxyChange::SetState(name.clone(), NodeState::Left)
@@ -159,5 +165,57 @@ impl Controller for ProxyTracker {
                 }
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::capability::Capabilities;
+    use crate::model::time::Timestamp;
+    use crate::state::Stamp;
+
+    fn apply(state: &mut State, command: Command) {
+        let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(1) };
+        state.apply(stamp, &command.into()).reply.expect("a valid command");
+    }
+
+    /// The stored capabilities after a report, once nothing is left to propose.
+    fn stored_after(state: &mut State, capabilities: Option<Capabilities>) -> Option<Capabilities> {
+        let name: NodeName = "p1".parse().expect("a valid name");
+        let report = ProxyStatus {
+            name: name.to_string(),
+            address: String::new(),
+            version: String::new(),
+            started_at: Timestamp(0),
+            services: 0,
+            connections: 0,
+            requests: 0.0,
+            ports: Vec::new(),
+            traffic: Vec::new(),
+            groups: Vec::new(),
+            has_left: false,
+            capabilities,
+        };
+        let reports = ProxyReports::default();
+        reports.put(name.clone(), report);
+        for _ in 0..2 {
+            for change in reports.changes(state, false) {
+                apply(state, change.into());
+            }
+        }
+        assert!(reports.changes(state, false).is_empty());
+        state.proxies().get(&name).expect("a record").capabilities.clone()
+    }
+
+    #[test]
+    fn the_record_follows_the_reported_capabilities_from_format_5_on() {
+        let mut state = State::default();
+        let sent = Some(Capabilities::of_proxy());
+        apply(&mut state, Command::RaiseFormat { format: 4 });
+        assert_eq!(stored_after(&mut state, sent.clone()), None);
+        apply(&mut state, Command::RaiseFormat { format: 5 });
+        assert_eq!(stored_after(&mut state, sent.clone()), sent);
+        assert_eq!(stored_after(&mut state, None), None);
     }
 }

@@ -155,6 +155,9 @@ impl v1::proxies_server::Proxies for ProxyService {
         let report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
         let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
+        if let Some(capabilities) = &report.capabilities {
+            capabilities.validate().map_err(Status::invalid_argument)?;
+        }
         if access_log {
             self.reports.access_logs().register(name.as_str(), None);
         }

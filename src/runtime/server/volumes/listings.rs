@@ -17,6 +17,7 @@ use crate::ServerHandle;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::allocation::ReportKind;
+use crate::model::capability::Capability;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::ownership::{ClusterName, NameKind};
@@ -172,7 +173,8 @@ impl VolumeListings {
         });
         drop(state);
         let has_containers = node.lists_volumes() && node.has_engine();
-        let has_processes = node.checks_volumes() && node.runtimes.contains("process");
+        let has_processes =
+            node.can(Capability::ChecksVolumes) && node.runtimes.contains("process");
         let mut volumes = Vec::new();
         if has_containers || has_processes {
             let request =

@@ -92,6 +92,7 @@ pub fn of(command: &Command) -> Value {
         | Command::Continue
         | Command::RecordBackup
         | Command::SetNodeFault { .. }
+        | Command::SetNodeCapabilities { .. }
         | Command::ReserveLayer { .. }
         | Command::ReleaseLayer { .. } => Value::Null,
     })

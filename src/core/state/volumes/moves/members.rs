@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX, PROJECT_MOVES_MAX};
 use crate::model::allocation::Allocation;
+use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec, MountOptions};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -47,7 +48,9 @@ impl State {
             let why = match self.node(name) {
                 None => "does not exist; see: orch node ls",
                 Some(node) if node.is_simulated() => "is simulated; see: orch node ls",
-                Some(node) if !node.checks_volumes() => "can't move volumes; upgrade its agent",
+                Some(node) if !node.can(Capability::ChecksVolumes) => {
+                    "can't move volumes; upgrade its agent"
+                }
                 Some(node) if node.state != NodeState::Ready && own.is_none() => {
                     "is not connected; see: orch node ls"
                 }
