@@ -70,7 +70,7 @@ impl State {
 
     /// The number of projects that have a share; none below format 4, which has no shares.
     pub(crate) fn sharing_projects(&self) -> Option<usize> {
-        (self.has(Rule::LimitShares)).then(|| self.projects.all().len())
+        self.has(Rule::LimitShares).then(|| self.projects.all().len())
     }
 
     /// For the project of each preview, that of its source.

@@ -44,7 +44,7 @@ impl State {
                 .next()
                 .filter(|_| self.keeps_homes(spec) && spec.has_local_data());
             let bound =
-                (self.has(Rule::VolumeRecords)).then(|| self.data_node(id, spec, 0).ok()).flatten();
+                self.has(Rule::VolumeRecords).then(|| self.data_node(id, spec, 0).ok()).flatten();
             bound.flatten().or(first).cloned()
         };
         let members = || self.group(&id.project, group);

@@ -44,7 +44,7 @@ pub(super) fn rules(state: &State, id: &SourceId, spec: &SourceSpec) -> BTreeSet
 pub(super) fn maker(state: &State, caller: &Caller) -> Option<Arc<ApiToken>> {
     let CallerIdentity::Token(token) = &caller.identity else { return None };
     let kept = ApiToken { digest: Default::default(), ..(**token).clone() };
-    (state.has(Rule::SourceMakers)).then(|| Arc::new(kept))
+    state.has(Rule::SourceMakers).then(|| Arc::new(kept))
 }
 
 /// What the maker of a source has lost since. An expiry is no loss, and neither is the end of a

@@ -33,7 +33,7 @@ impl CommitSpan {
     ) -> Self {
         let parent = trace.span;
         trace.has_proposed.store(true, Ordering::Relaxed);
-        request.trace = (Rule::Traces.applies_at(format)).then_some(parent);
+        request.trace = Rule::Traces.applies_at(format).then_some(parent);
         Self { parent, command: request.command.as_str(), start: context.consensus.state_time() }
     }
 

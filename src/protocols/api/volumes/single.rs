@@ -168,10 +168,10 @@ impl VolumeTarget {
         let other = nodes.iter().find(|other| ***other != self.node.name);
         let is_used = !self.catalog.users(&self.volume, &self.node.name).is_empty();
         let other = other.filter(|_| !is_used && state.lost_copies(&id).is_empty())?;
-        let until = if !state.has(Rule::VolumeRecords) {
-            "they are purged"
-        } else {
+        let until = if state.has(Rule::VolumeRecords) {
             "their constraints say otherwise"
+        } else {
+            "they are purged"
         };
         Some(format!(
             "the jobs of volume {} stay with their data on {other} until {until}; see: orch help volumes",
