@@ -24,14 +24,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::access::ClusterCredentials;
 use super::administrator::request_once;
-use super::cluster::{Cluster, RPC, directory, server_addr, server_ip};
+use super::cluster::{Cluster, RPC, server_addr, server_ip};
 use super::convergence::{Divergence, converged};
 use super::disk::MEMORY_DIR;
 use super::kernel::HostId;
 use super::machine::SimMachine;
 use super::marathon;
 use super::pipeline::Pipeline;
-use super::random::{below, between};
+use super::random::{FaultRandom, between};
 use super::releases::releases;
 use super::tenants::tenants;
 use super::user::{self, UserRequest, UserState};
@@ -102,6 +102,7 @@ pub struct Fleet {
     user: HostId,
     user_state: UserState,
     pipeline: Pipeline,
+    random: FaultRandom,
     next: Duration,
     next_check: Duration,
     recoveries: Vec<(Duration, NodeRecovery)>,
@@ -110,9 +111,9 @@ pub struct Fleet {
     leader: Option<usize>,
     /// Nodes whose certificates are being revoked, and whether that is done.
     revoking: Vec<(usize, Arc<AtomicBool>)>,
-    /// Agents keep their files there.
     /// Nodes that need a join token, since no secret admits a revoked name.
     revoked: Vec<usize>,
+    /// Agents keep their files there.
     _dir: tempfile::TempDir,
 }
 
@@ -145,7 +146,8 @@ async fn join(
 impl Fleet {
     /// Starts all agents and the user.
     pub fn start(cluster: &mut Cluster) -> Self {
-        let (dir, pipeline) = (directory(), Pipeline::default());
+        let dir = tempfile::tempdir().unwrap();
+        let pipeline = Pipeline::default();
         let node = |number: u64| SimNode {
             host: cluster.kernel.host(host_name(number).as_str(), [10, 0, 1, number as u8 + 1]),
             machine: SimMachine::new(pipeline.clone()),
@@ -159,6 +161,7 @@ impl Fleet {
             user,
             user_state: UserState::default(),
             pipeline,
+            random: FaultRandom::new("nodes"),
             next: now,
             next_check: now,
             recoveries: Vec::new(),
@@ -241,7 +244,7 @@ impl Fleet {
             self.recoveries.push((now + between(0, 4000), NodeRecovery::Readmit(number)));
         }
         if now >= self.next {
-            self.next = now + between(1000, 8000);
+            self.next = now + self.random.between(1000, 8000);
             self.inject_fault(cluster);
         }
         self.watch_leader(cluster);
@@ -303,15 +306,28 @@ impl Fleet {
     }
 
     fn inject_fault(&mut self, cluster: &mut Cluster) {
+        let mut random = self.random.split();
+        let kind = random.below(if cluster.access.is_some() { 11 } else { 10 });
+        let first = random.below(HOSTS) as usize;
         // Or few seeds would lose the disk with the database.
-        let with_data = self.nodes.iter().position(|node| node.machine.has_volumes());
-        let with_data = with_data.filter(|_| below(4) == 0 && !super::volumes::moves_often());
-        let victim = with_data.unwrap_or_else(|| below(HOSTS) as usize);
+        let with_data = if random.below(4) == 0 && !super::volumes::moves_often() {
+            self.nodes.iter().position(|node| node.machine.has_volumes())
+        } else {
+            None
+        };
+        let kind = if with_data.is_some() { 4 } else { kind };
+        let runs = |number: &usize| {
+            let host = self.nodes[*number].host;
+            cluster.kernel.is_up(host) && !cluster.kernel.is_paused(host)
+        };
+        // These kinds need an agent that runs.
+        let next_running = (first..self.nodes.len()).chain(0..first).find(runs);
+        let victim =
+            with_data.unwrap_or(if kind < 7 { next_running.unwrap_or(first) } else { first });
+        let is_up = runs(&victim);
         let host = self.nodes[victim].host;
         let now = cluster.kernel.now;
-        let is_up = cluster.kernel.is_up(host) && !cluster.kernel.is_paused(host);
-        match with_data.map_or_else(|| below(if cluster.access.is_some() { 11 } else { 10 }), |_| 4)
-        {
+        match kind {
             10 => {
                 self.record(cluster, "node revoked", victim);
                 self.revoke(cluster, victim);
@@ -319,10 +335,10 @@ impl Fleet {
             0..4 if is_up => {
                 self.record(cluster, "agent killed", victim);
                 cluster.kernel.end(host, false);
-                self.recoveries.push((now + between(0, 9000), NodeRecovery::Start(victim)));
+                self.recoveries.push((now + random.between(0, 9000), NodeRecovery::Start(victim)));
             }
             4 if is_up => {
-                let disk = with_data.is_some() || below(2) == 0;
+                let disk = with_data.is_some() || random.below(2) == 0;
                 self.record(cluster, if disk { "machine lost" } else { "machine off" }, victim);
                 cluster.kernel.end(host, true);
                 self.nodes[victim].machine.lose_power(disk);
@@ -331,12 +347,14 @@ impl Fleet {
                     // The agent begins anew, as another one of that name.
                     let _ = std::fs::remove_dir_all(&self.nodes[victim].dir);
                 }
-                self.recoveries.push((now + between(500, 12_000), NodeRecovery::Start(victim)));
+                self.recoveries
+                    .push((now + random.between(500, 12_000), NodeRecovery::Start(victim)));
             }
             5 | 6 if is_up => {
                 self.record(cluster, "agent paused", victim);
                 cluster.kernel.pause(host, true);
-                self.recoveries.push((now + between(100, 9000), NodeRecovery::Resume(victim)));
+                self.recoveries
+                    .push((now + random.between(100, 9000), NodeRecovery::Resume(victim)));
             }
             7 => {
                 self.record(cluster, "agent's connections lost", victim);
@@ -348,7 +366,8 @@ impl Fleet {
             _ => {
                 self.record(cluster, "agent cut off", victim);
                 self.cut(cluster, victim, true);
-                self.recoveries.push((now + between(200, 12_000), NodeRecovery::Reconnect(victim)));
+                self.recoveries
+                    .push((now + random.between(200, 12_000), NodeRecovery::Reconnect(victim)));
             }
         }
     }

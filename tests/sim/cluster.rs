@@ -19,7 +19,6 @@ use orch::node::{NodeError, Server, ServerListeners};
 use orch::observe::metrics::Metrics;
 use orch::server;
 use orch::state::State;
-use orch::state::format::FORMAT;
 use orch::state::znodes::{ZkImportPhase, ZnodeTree};
 use orch::zookeeper;
 use tokio_util::sync::CancellationToken;
@@ -107,11 +106,6 @@ pub struct Cluster {
     pub has_lost_disk: bool,
     /// Where servers keep their certificates, keyrings and the files of steps.
     dir: tempfile::TempDir,
-}
-
-/// A directory for the files of hosts. In memory: they fsync every file, and a simulation has many.
-pub fn directory() -> tempfile::TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 /// How often each server was started; clones share the counts.
@@ -226,6 +220,8 @@ async fn serve(
 impl Cluster {
     /// So many servers, none of them running.
     pub fn new(servers: usize, setup: Setup, trace: Trace) -> Self {
+        super::deliveries::begin_cluster();
+        let format = super::upgrade::first_format();
         let mut kernel = Kernel::default();
         let hosts = (0..servers).map(|number| ServerHost {
             host: {
@@ -237,21 +233,21 @@ impl Cluster {
             disk: Disk::default(),
             incarnation: Arc::default(),
             absent: false,
-            format: FORMAT,
+            format,
             restart_at: None,
             token: None,
         });
         let all: Vec<ServerHost> = hosts.collect();
         let start_counts = StartCounts::new(servers);
         let (damaged, invariants) = (None, Arc::default());
-        let dir = directory();
+        let dir = tempfile::tempdir().unwrap();
         Self {
             kernel,
             servers: all,
             trace,
             start_counts,
             damaged,
-            format: FORMAT,
+            format,
             invariants,
             access: None,
             setup,
@@ -379,14 +375,10 @@ impl Cluster {
         self.start(number);
     }
 
-    /// From now on, servers are started with a newer release.
-    pub fn release(&mut self) {
-        self.format = FORMAT + 1;
-    }
-
-    /// Whether the newer release is out.
-    pub fn has_release(&self) -> bool {
-        self.format > FORMAT
+    /// From now on, servers are started with a newer release, which has this format.
+    pub fn release(&mut self, format: u32) {
+        self.trace.log(format_args!("-- a new release, with format {format}"));
+        self.format = format;
     }
 
     /// Whether a server is of an older release than one that is started now.

@@ -14,7 +14,7 @@ use super::access::ClusterCredentials;
 use super::administrator::first_tokens;
 use super::cluster::{Cluster, Setup, server_ip};
 use super::operator::wait_for_voters;
-use super::random::{below, between};
+use super::random::FaultRandom;
 use super::run::RECOVERY_TIMEOUT;
 use super::trace::Trace;
 
@@ -59,21 +59,28 @@ pub fn security(dir: &Path) -> Security {
 pub fn found(servers: usize, trace: &Trace) -> (Cluster, Counts) {
     super::hosts::run(trace);
     let mut counts = Counts::from([("clusters on new hosts", 1)]);
+    let mut random = FaultRandom::new("foundings");
     for _ in 0..EXTRA_FOUNDINGS {
-        let mut cluster = found_one(if below(3) == 0 { 5 } else { 3 }, trace, &mut counts);
+        let count = if random.below(3) == 0 { 5 } else { 3 };
+        let mut cluster = found_one(count, random.split(), trace, &mut counts);
         (0..cluster.servers.len()).for_each(|number| cluster.crash(number, false));
     }
-    (found_one(servers, trace, &mut counts), counts)
+    (found_one(servers, random, trace, &mut counts), counts)
 }
 
-fn found_one(servers: usize, trace: &Trace, counts: &mut Counts) -> Cluster {
+fn found_one(
+    servers: usize,
+    mut random: FaultRandom,
+    trace: &Trace,
+    counts: &mut Counts,
+) -> Cluster {
     trace.log(format_args!("-- a declared cluster of {servers}"));
     *counts.entry("declared clusters").or_default() += 1;
     let mut cluster = Cluster::new(servers, Setup::Declared, trace.clone());
     super::topics::begin();
-    let starts = (0..servers).map(|number| (between(0, 1500), Recovery::Start(number)));
+    let starts = (0..servers).map(|number| (random.between(0, 1500), Recovery::Start(number)));
     FoundingStorm { recoveries: starts.collect(), wiped: BTreeSet::new(), counts }
-        .run(&mut cluster);
+        .run(&mut cluster, random);
     cluster.until("the servers to be one cluster", RECOVERY_TIMEOUT, |cluster| all_serve(cluster));
     let dir = cluster.data_dir(0);
     cluster.until("the declared token to be valid", RECOVERY_TIMEOUT, |cluster| {
@@ -132,10 +139,11 @@ fn progress(cluster: &Cluster, number: usize) -> (usize, u64) {
 }
 
 impl FoundingStorm<'_> {
-    fn run(mut self, cluster: &mut Cluster) {
+    fn run(mut self, cluster: &mut Cluster, mut random: FaultRandom) {
         let count = cluster.servers.len();
         let mut seen = vec![(0, 0); count];
-        let mut next = between(0, 3000);
+        let mut at_steps: Vec<FaultRandom> = (0..count).map(|_| random.split()).collect();
+        let mut next = random.between(0, 3000);
         while cluster.kernel.now < STORM && !all_serve(cluster) {
             let now = cluster.kernel.now;
             for (_, recovery) in self.recoveries.extract_if(.., |(at, _)| *at <= now) {
@@ -143,27 +151,30 @@ impl FoundingStorm<'_> {
             }
             for (number, last) in seen.iter_mut().enumerate() {
                 let current = progress(cluster, number);
-                if std::mem::replace(last, current) < current && below(3) == 0 {
-                    let victim = if below(2) == 0 { number } else { below(count as u64) as usize };
-                    self.inject_fault(cluster, victim);
+                let random = &mut at_steps[number];
+                if std::mem::replace(last, current) < current && random.below(3) == 0 {
+                    let any = random.below(count as u64) as usize;
+                    let victim = if random.below(2) == 0 { number } else { any };
+                    self.inject_fault(cluster, victim, random.split());
                 }
             }
             if now >= next {
-                next = now + between(200, 3000);
-                self.inject_fault(cluster, below(count as u64) as usize);
+                next = now + random.between(200, 3000);
+                self.inject_fault(cluster, random.below(count as u64) as usize, random.split());
             }
             cluster.tick();
         }
         self.recoveries.into_iter().for_each(|(_, recovery)| recovery.apply(cluster));
     }
 
-    fn inject_fault(&mut self, cluster: &mut Cluster, victim: usize) {
+    fn inject_fault(&mut self, cluster: &mut Cluster, victim: usize, mut random: FaultRandom) {
         let (count, host) = (cluster.servers.len(), cluster.servers[victim].host);
         if !cluster.kernel.is_up(host) || cluster.kernel.is_paused(host) {
             return;
         }
-        let until = cluster.kernel.now + between(0, [200, 4000][below(2) as usize]);
-        let what = match below(10) {
+        let longest = [200, 4000][random.below(2) as usize];
+        let until = cluster.kernel.now + random.between(0, longest);
+        let what = match random.below(10) {
             0..3 if self.wiped.contains(&victim) || self.wiped.len() < count / 2 => {
                 let has_log = cluster.servers[victim].disk.last_index().is_some();
                 self.wiped.insert(victim);
@@ -172,7 +183,7 @@ impl FoundingStorm<'_> {
                 if has_log { "founding: disk with a log lost" } else { "founding: disk lost" }
             }
             0..6 => {
-                cluster.crash(victim, below(2) == 0);
+                cluster.crash(victim, random.below(2) == 0);
                 self.recoveries.push((until, Recovery::Start(victim)));
                 "founding: crash"
             }
@@ -182,13 +193,13 @@ impl FoundingStorm<'_> {
                 "founding: pause"
             }
             7 => {
-                cluster.servers[victim].disk.stall(between(50, 1000));
+                cluster.servers[victim].disk.stall(random.between(50, 1000));
                 "founding: disk stalls"
             }
             _ => {
                 for other in (0..count).filter(|other| *other != victim) {
                     let [a, b] = [victim, other].map(|number| IpAddr::from(server_ip(number)));
-                    for (from, to) in [(a, b), (b, a)].into_iter().filter(|_| below(3) > 0) {
+                    for (from, to) in [(a, b), (b, a)].into_iter().filter(|_| random.below(3) > 0) {
                         cluster.kernel.network.cut(from, to);
                         self.recoveries.push((until, Recovery::Reconnect(from, to)));
                     }
@@ -204,7 +215,8 @@ impl FoundingStorm<'_> {
 /// Empties all servers but one. They must wait while that one runs, is down, and starts again.
 pub fn lose_majority(cluster: &mut Cluster) {
     let count = cluster.servers.len();
-    let survivor = below(count as u64) as usize;
+    let mut random = FaultRandom::new("majority");
+    let survivor = random.below(count as u64) as usize;
     cluster.trace.log(format_args!("-- all disks are lost but that of s{}", survivor + 1));
     let emptied: Vec<usize> = (0..count).filter(|number| *number != survivor).collect();
     emptied.iter().for_each(|number| cluster.lose_disk(*number));
@@ -220,7 +232,7 @@ pub fn lose_majority(cluster: &mut Cluster) {
         }
     };
     observe(cluster);
-    cluster.crash(survivor, below(2) == 0);
+    cluster.crash(survivor, random.below(2) == 0);
     observe(cluster);
     Recovery::Start(survivor).apply(cluster);
     observe(cluster);

@@ -18,7 +18,7 @@ use orch::env::disk::{FileSystems, SharedFileSystems};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::random::below;
+use super::random::{FaultRandom, below};
 
 /// The directory of a node that stands for a tmpfs: a power failure empties it.
 pub const MEMORY_DIR: &str = "run";
@@ -142,9 +142,9 @@ impl Disk {
 
     /// Corrupts a bit of the log or of a snapshot; returns whether there was one. The log's own
     /// tests show that every flipped bit is detected: here it is enough that one was.
-    pub fn flip_bit(&self) -> bool {
+    pub fn flip_bit(&self, random: &mut FaultRandom) -> bool {
         let mut disk = self.lock();
-        if below(2) == 0 && !disk.entries.is_empty() {
+        if random.below(2) == 0 && !disk.entries.is_empty() {
             disk.corrupt = true;
             disk.had_bit_flip = true;
             return true;
@@ -153,7 +153,7 @@ impl Disk {
             name.ends_with(".snapshot") && file.synced == file.bytes.len()
         };
         let Some((_, file)) = disk.files.iter_mut().find(is_whole) else { return false };
-        let bit = below(file.bytes.len() as u64 * 8);
+        let bit = random.below(file.bytes.len() as u64 * 8);
         file.bytes[bit as usize / 8] ^= 1 << (bit % 8);
         disk.had_bit_flip = true;
         true

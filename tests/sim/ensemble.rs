@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::cluster::Cluster;
 use super::kernel::HostId;
 use super::learner_handler;
-use super::random::{below, between};
+use super::random::{FaultRandom, below, between};
 
 pub const SERVERS: usize = 3;
 /// Sessions that continue on orch after the cutover.
@@ -114,18 +114,20 @@ impl Ensemble {
     }
 
     async fn run(self) {
+        let mut steps = FaultRandom::new("ensemble");
         loop {
-            sleep(between(5, 150)).await;
-            if below(400) == 0 {
+            let mut random = steps.split();
+            sleep(random.between(5, 150)).await;
+            if random.below(400) == 0 {
                 self.with(|state| state.leader = None);
-                sleep(between(100, 4000)).await;
-                let loses = below(3) == 0 && self.with(EnsembleState::restore_backup);
+                sleep(random.between(100, 4000)).await;
+                let loses = random.below(3) == 0 && self.with(EnsembleState::restore_backup);
                 self.with(EnsembleState::elect);
                 self.count("ensemble: elections");
                 if loses {
                     self.count("ensemble: transactions lost");
                     // Learners may come before anything new does, or behind it.
-                    sleep(between(0, 6000)).await;
+                    sleep(random.between(0, 6000)).await;
                 }
             }
             self.with(|state| {

@@ -11,7 +11,7 @@ use super::access::ClusterCredentials;
 use super::cluster::{API, Cluster, RPC, Setup, server_addr};
 use super::declared::ADMIN_TOKEN;
 use super::http::{self, Client};
-use super::random::{below, between};
+use super::random::{FaultRandom, below, between};
 use super::run::RECOVERY_TIMEOUT;
 use super::trace::Trace;
 
@@ -20,6 +20,7 @@ const VOTERS: usize = 3;
 
 struct Scenario {
     cluster: Cluster,
+    random: FaultRandom,
     /// The hosts of the voters.
     voters: Vec<usize>,
     names: usize,
@@ -45,7 +46,8 @@ pub fn run(trace: &Trace) {
     cluster.expect = Some(VOTERS);
     super::topics::begin();
     let voters = Vec::from_iter(0..VOTERS);
-    let mut this = Scenario { cluster, voters, names: HOSTS, written: Arc::default() };
+    let random = FaultRandom::new("hosts");
+    let mut this = Scenario { cluster, random, voters, names: HOSTS, written: Arc::default() };
     this.start_voters();
     let dir = this.cluster.data_dir(0);
     this.cluster
@@ -62,7 +64,7 @@ pub fn run(trace: &Trace) {
     ];
     while !steps.is_empty() {
         this.check();
-        steps.swap_remove(below(steps.len() as u64) as usize)(&mut this);
+        steps.swap_remove(this.random.below(steps.len() as u64) as usize)(&mut this);
     }
     this.check();
     this.cluster.kernel.end(writer, false);
@@ -75,15 +77,17 @@ impl Scenario {
         self.cluster.kernel.network.list_servers(addresses.collect());
     }
 
-    fn pass(&mut self, time: Duration) {
-        let end = self.cluster.kernel.now + time;
+    /// Lets `min..max` milliseconds pass.
+    fn pass(&mut self, min: u64, max: u64) {
+        let end = self.cluster.kernel.now + self.random.between(min, max);
         self.cluster.until("time to pass", RECOVERY_TIMEOUT, |cluster| cluster.kernel.now >= end);
     }
 
     /// Hosts with empty disks and new names.
     fn spare(&mut self, count: usize) -> Vec<usize> {
         let mut free: Vec<usize> = (0..HOSTS).filter(|host| !self.voters.contains(host)).collect();
-        let hosts = (0..count).map(|_| free.swap_remove(below(free.len() as u64) as usize));
+        let hosts =
+            (0..count).map(|_| free.swap_remove(self.random.below(free.len() as u64) as usize));
         let hosts: Vec<usize> = hosts.collect();
         for host in &hosts {
             self.cluster.lose_disk(*host);
@@ -97,7 +101,7 @@ impl Scenario {
         self.list(self.voters.clone());
         for host in self.voters.clone() {
             self.cluster.rejoin(host);
-            self.pass(between(0, 1500));
+            self.pass(0, 1500);
         }
         self.wait_for_voters();
     }
@@ -135,11 +139,12 @@ impl Scenario {
 
     /// All voters are down, and as many empty servers start while one of them is still listed.
     fn start_beside(&mut self) {
-        self.voters.iter().for_each(|host| self.cluster.crash(*host, below(2) == 0));
+        self.voters.iter().for_each(|host| self.cluster.crash(*host, self.random.below(2) == 0));
         let empty = self.spare(VOTERS);
-        self.list(empty.iter().copied().chain([self.voters[below(VOTERS as u64) as usize]]));
+        let listed = self.voters[self.random.below(VOTERS as u64) as usize];
+        self.list(empty.iter().copied().chain([listed]));
         empty.iter().for_each(|host| self.cluster.rejoin(*host));
-        self.pass(Duration::from_secs(10));
+        self.pass(10_000, 10_000);
         for host in empty {
             assert_eq!(
                 self.cluster.servers[host].disk.last_index(),
@@ -156,17 +161,19 @@ impl Scenario {
             let (old, new) = (self.voters[place], self.spare(1)[0]);
             self.list(self.voters.iter().copied().chain([new]));
             self.cluster.rejoin(new);
-            self.pass(between(0, 4000));
+            self.pass(0, 4000);
             self.cluster.crash(old, true);
             self.voters[place] = new;
             // Around the time of the change.
-            self.pass(between(9000, 13_000));
-            if let Some(leader) = self.cluster.leader().filter(|_| below(2) == 0) {
+            self.pass(9000, 13_000);
+            if self.random.below(2) == 0
+                && let Some(leader) = self.cluster.leader()
+            {
                 self.cluster.crash(leader, false);
                 self.cluster.start(leader);
             }
             self.wait_for_voters();
-            if below(2) == 0 {
+            if self.random.below(2) == 0 {
                 self.cluster.start(old);
                 self.cluster.until("the old server to be a learner", RECOVERY_TIMEOUT, |cluster| {
                     cluster.consensus(old).is_some_and(|own| own.standby_reason().is_some())
@@ -191,7 +198,7 @@ impl Scenario {
             self.cluster.lose_disk(from);
         }
         // One may get the address that another had.
-        if below(2) == 0 {
+        if self.random.below(2) == 0 {
             self.copy_disk(new[0], self.voters[1]);
             self.cluster.lose_disk(std::mem::replace(&mut new[0], self.voters[1]));
         }
@@ -205,7 +212,7 @@ impl Scenario {
         let followers: Vec<usize> =
             (0..VOTERS).filter(|at| Some(self.voters[*at]) != leader).collect();
         followers.iter().for_each(|at| self.cluster.crash(self.voters[*at], true));
-        self.pass(between(1000, 3000));
+        self.pass(1000, 3000);
         let (from, to) = (self.voters[followers[0]], self.spare(1)[0]);
         self.copy_disk(from, to);
         self.cluster.lose_disk(from);
@@ -218,7 +225,8 @@ impl Scenario {
     }
 
     fn start_copy(&mut self) {
-        let (original, copy) = (self.voters[below(VOTERS as u64) as usize], self.spare(1)[0]);
+        let original = self.voters[self.random.below(VOTERS as u64) as usize];
+        let copy = self.spare(1)[0];
         self.copy_disk(original, copy);
         self.list(self.voters.iter().copied().chain([copy]));
         let stopped = self.cluster.invariants().stopped.len();

@@ -17,7 +17,7 @@ use tokio::task::LocalSet;
 use super::disk::Disk;
 use super::network::SimNetwork;
 use super::outside::Outside;
-use super::watchdog;
+use super::{process, watchdog};
 
 /// A runtime with paused time.
 fn runtime() -> Runtime {
@@ -252,6 +252,7 @@ impl Kernel {
         self.now += TICK;
         with_context(|scene| scene.now = self.now);
         watchdog::record_progress(self.now);
+        process::advance_clocks(TICK);
         self.network.deliver(self.now);
         let count = self.hosts.len();
         // Nobody is always first.

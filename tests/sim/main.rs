@@ -16,6 +16,7 @@ mod autoscale;
 mod random;
 mod cluster;
 mod declared;
+mod deliveries;
 mod disk;
 mod ensemble;
 mod framework;
@@ -33,6 +34,8 @@ mod operator;
 mod notifications;
 mod outside;
 mod pipeline;
+mod probes;
+mod process;
 mod registers;
 mod releases;
 mod restores;
@@ -51,7 +54,7 @@ mod network;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -59,6 +62,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 
 use self::invariants::formats;
+use self::process::{Launcher, SeedResult};
 use self::run::{RunOptions, SeedFailure, SeedOutcome};
 
 /// As in the program itself.
@@ -67,6 +71,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What `scripts/test` runs. Each runs for at least 60 simulated seconds.
 const FIXED_SEEDS: &[u64] = &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 19, 111];
+/// Those of them that run twice, and must give the same trace.
+const REPEATED_SEEDS: [u64; 3] = [2, 4, 7];
 /// The simulated seconds of their storm.
 const FIXED_STORM: &str = "40";
 
@@ -88,99 +94,84 @@ struct Options {
     /// Simulated seconds of the storm
     #[arg(long, default_value_t = 60, default_value_if("fixed", "true", FIXED_STORM))]
     storm: u64,
-    /// Only this seed, and once more in another process
+    /// Only this seed, twice; fails unless both runs deliver the same bytes at the same times
     #[arg(long)]
     seed: Option<u64>,
-    /// With --seed: not once more, and what came of it as JSON
+    /// With --seed: not once more
     #[arg(long)]
-    json: bool,
+    once: bool,
     /// Print every line of the trace as it comes
     #[arg(long)]
     aloud: bool,
     /// The trace has all that Raft says, too
     #[arg(long)]
     with_raft: bool,
-    /// Threads; one seed runs on one
+    /// How many seeds run at a time
     #[arg(long)]
     threads: Option<usize>,
 }
 
 fn main() -> ExitCode {
+    if let Some(options) = process::own_options() {
+        orch::fault::arm();
+        run::catch_panics();
+        std::thread::spawn(exit_if_stuck);
+        process::write_result(&run::seed(&options));
+        return ExitCode::SUCCESS;
+    }
     let options = Options::parse();
-    orch::fault::arm();
     if std::env::var_os(formats::NEW_COMMAND).is_none() {
         print_line(
             "start it by scripts/simulate, which says what counts as new in the next release",
         );
         return ExitCode::FAILURE;
     }
-    run::catch_panics();
-    let (json, storm) = (options.json, options.storm);
-    std::thread::spawn(move || exit_if_stuck(json, storm));
+    let launcher = Launcher::new();
+    if options.fixed {
+        if let Err(failure) = probes::check(&launcher) {
+            print_line(&format!("a check of the simulation itself failed: {}", failure.why));
+            return ExitCode::FAILURE;
+        }
+        print_line("a seed that reads the real clock fails the comparison, as it must");
+    }
     match options.seed {
-        Some(seed) => run_one(seed, &options),
-        None => run_many(&options),
+        Some(seed) => run_one(seed, &options, &launcher),
+        None => run_many(&options, &launcher),
     }
 }
 
 /// A thread can't be killed from outside, so a stuck seed ends the whole process.
 #[allow(clippy::disallowed_methods, reason = "what never rests keeps main from returning")]
-fn exit_if_stuck(json: bool, storm: u64) {
-    watchdog::monitor(|failure| {
-        if json {
-            print_line(&serde_json::to_string(&Err::<SeedOutcome, _>(failure)).unwrap())
-        } else {
-            report(failure, storm)
-        }
-    });
+fn exit_if_stuck() {
+    process::write_result(&Err(watchdog::wait_until_stuck()));
     std::process::exit(1);
 }
 
-fn plan(options: &Options) -> RunOptions {
-    let storm = Duration::from_secs(options.storm);
-    RunOptions { storm, live_trace: options.aloud, with_raft: options.with_raft }
+/// Runs a seed. If it is to be repeated, a second run must be the same.
+fn run_seed(seed: u64, repeat: bool, options: &Options, launcher: &Launcher) -> SeedResult {
+    let quiet = RunOptions::new(seed, Duration::from_secs(options.storm));
+    let quiet = RunOptions { with_raft: options.with_raft, ..quiet };
+    let outcome = launcher.run(&RunOptions { live_trace: options.aloud, ..quiet })?;
+    if repeat {
+        outcome.require_equal(&launcher.run(&quiet)?, seed)?;
+    }
+    Ok(outcome)
 }
 
-/// Runs one seed twice, here and in a separate process: both runs must be the same.
-fn run_one(seed: u64, options: &Options) -> ExitCode {
-    let ran = run::seed(seed, &plan(options));
-    if options.json {
-        print_line(&serde_json::to_string(&ran).unwrap());
-        return ExitCode::SUCCESS;
-    }
-    let outcome = match ran {
-        Ok(outcome) => outcome,
+fn run_one(seed: u64, options: &Options, launcher: &Launcher) -> ExitCode {
+    match run_seed(seed, !options.once, options, launcher) {
+        Ok(outcome) => {
+            print_line(&format!("seed {seed}: {outcome}"));
+            ExitCode::SUCCESS
+        }
         Err(failure) => {
             report(&failure, options.storm);
-            return ExitCode::FAILURE;
-        }
-    };
-    print_line(&format!("seed {seed}: {outcome}"));
-    match run_in_subprocess(seed, options) {
-        Ok(again) if again == outcome => ExitCode::SUCCESS,
-        again => {
-            print_line(&format!("it is not the same in another process: {again:?}"));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Runs a seed in its own process: per-process counters of libraries, such as task IDs, must not
-/// depend on another seed.
-fn run_in_subprocess(seed: u64, options: &Options) -> Result<SeedOutcome, SeedFailure> {
-    let (number, storm) = (seed.to_string(), options.storm.to_string());
-    let program = std::env::current_exe().unwrap();
-    let ran = Command::new(program)
-        .args(["--json", "--seed", &number, "--storm", &storm])
-        .output()
-        .unwrap();
-    serde_json::from_slice(&ran.stdout).unwrap_or_else(|_| {
-        let why = format!("the process that ran it ended: {}", ran.status);
-        Err(SeedFailure { seed, why, trace: String::from_utf8_lossy(&ran.stderr).into_owned() })
-    })
-}
-
-fn run_many(options: &Options) -> ExitCode {
+fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
     let began = Instant::now();
     let count = if options.fixed { FIXED_SEEDS.len() as u64 } else { options.seeds };
     let nth_seed = |n: u64| if options.fixed { FIXED_SEEDS[n as usize] } else { options.from + n };
@@ -202,7 +193,8 @@ fn run_many(options: &Options) -> ExitCode {
                         return;
                     }
                     let seed = nth_seed(n);
-                    if results.send((seed, run_in_subprocess(seed, options))).is_err() {
+                    let repeat = options.fixed && REPEATED_SEEDS.contains(&seed);
+                    if results.send((seed, run_seed(seed, repeat, options, launcher))).is_err() {
                         return;
                     }
                 }
@@ -266,6 +258,7 @@ impl TotalCounts {
             .chain(administrator::EXPECTED)
             .chain(declared::EXPECTED)
             .chain(pipeline::EXPECTED)
+            .chain(upgrade::EXPECTED)
             .chain(volumes::EXPECTED)
             .chain([automation::EXPECTED])
             .chain(run::EXPECTED_RARELY.into_iter().filter(|_| with_rare));

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, server_ip};
 use super::ensemble;
 use super::network::LinkProfile;
 use super::operator::Operator;
-use super::random::{below, between};
+use super::random::FaultRandom;
 use super::run::CLIENTS;
 
 /// The largest clock skew, in milliseconds.
@@ -33,7 +33,10 @@ enum Recovery {
 
 /// Chooses the next fault, and undoes it later.
 pub struct Nemesis {
+    random: FaultRandom,
     next: Duration,
+    /// Faults that are due, and wait for a victim that runs, or for the end of a replacement.
+    waiting: Vec<FaultRandom>,
     recoveries: Vec<(Duration, Recovery)>,
     operator: Operator,
     /// What was done, and how often.
@@ -42,12 +45,27 @@ pub struct Nemesis {
 
 impl Nemesis {
     pub fn new(cluster: &mut Cluster) -> Self {
-        let operator = Operator::new(cluster);
-        Self { next: Duration::ZERO, recoveries: Vec::new(), operator, done: BTreeMap::new() }
+        Self {
+            random: FaultRandom::new("servers"),
+            next: Duration::ZERO,
+            waiting: Vec::new(),
+            recoveries: Vec::new(),
+            operator: Operator::new(cluster),
+            done: BTreeMap::new(),
+        }
+    }
+
+    /// Chooses the next fault when that is due, and [advances](Self::advance) all of them.
+    pub fn tick(&mut self, cluster: &mut Cluster) {
+        if cluster.kernel.now >= self.next {
+            self.next = cluster.kernel.now + self.random.between(200, 2500);
+            self.waiting.push(self.random.split());
+        }
+        self.advance(cluster);
     }
 
     /// Injects and undoes the faults that are due.
-    pub fn tick(&mut self, cluster: &mut Cluster) {
+    pub fn advance(&mut self, cluster: &mut Cluster) {
         let now = cluster.kernel.now;
         let (due, later) = self.recoveries.drain(..).partition(|(at, _)| *at <= now);
         self.recoveries = later;
@@ -56,14 +74,20 @@ impl Nemesis {
             undo(cluster, what);
         }
         self.operator.tick(cluster);
-        if now >= self.next {
-            self.next = now + between(200, 2500);
-            self.inject_fault(cluster);
+        for fault in std::mem::take(&mut self.waiting) {
+            if !self.try_inject(cluster, fault.clone()) {
+                self.waiting.push(fault);
+            }
         }
+    }
+
+    pub fn has_waiting_faults(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// Undoes all faults, and injects no more. A server replacement in progress is completed.
     pub fn heal(&mut self, cluster: &mut Cluster) {
+        self.waiting.clear();
         self.recoveries.clear();
         cluster.kernel.network.restore_all();
         for number in 0..cluster.servers.len() {
@@ -98,64 +122,65 @@ impl Nemesis {
         cluster.trace.log(format_args!("-- {what}: {whom}"));
     }
 
-    fn inject_fault(&mut self, cluster: &mut Cluster) {
+    /// Injects the fault that these numbers choose; false if that is not possible now.
+    fn try_inject(&mut self, cluster: &mut Cluster, mut random: FaultRandom) -> bool {
         let count = cluster.servers.len();
-        let any = below(count as u64) as usize;
+        let any = random.below(count as u64) as usize;
         // Leaders are hit more often: there is more to lose.
-        let victim = cluster.leader().filter(|_| below(2) == 0).unwrap_or(any);
+        let victim = if random.below(2) == 0 { cluster.leader().unwrap_or(any) } else { any };
         let host = cluster.servers[victim].host;
         let name = format!("s{}", victim + 1);
         let is_up = cluster.kernel.is_up(host);
-        match below(28) {
+        match random.below(28) {
             0..4 if is_up => {
                 self.record(cluster, "kill", &name);
                 cluster.crash(victim, false);
-                self.schedule(cluster, between(0, 3000), Recovery::Start(victim));
+                self.schedule(cluster, random.between(0, 3000), Recovery::Start(victim));
             }
             4..7 if is_up => {
                 self.record(cluster, "power", &name);
                 cluster.crash(victim, true);
-                self.schedule(cluster, between(500, 6000), Recovery::Start(victim));
+                self.schedule(cluster, random.between(500, 6000), Recovery::Start(victim));
             }
             7 => {
                 self.record(cluster, "power of all", "all");
                 for number in 0..count {
                     if cluster.kernel.is_up(cluster.servers[number].host) {
                         cluster.crash(number, true);
-                        self.schedule(cluster, between(500, 4000), Recovery::Start(number));
+                        self.schedule(cluster, random.between(500, 4000), Recovery::Start(number));
                     }
                 }
             }
             8..10 if is_up && !cluster.kernel.is_paused(host) => {
                 self.record(cluster, "pause", &name);
                 cluster.kernel.pause(host, true);
-                self.schedule(cluster, between(100, 5000), Recovery::Resume(victim));
+                self.schedule(cluster, random.between(100, 5000), Recovery::Resume(victim));
             }
             10..13 => {
-                let one_way = below(2) == 0;
+                let one_way = random.below(2) == 0;
                 self.record(cluster, if one_way { "cut one way" } else { "cut" }, &name);
                 for other in (0..count).filter(|other| *other != victim).map(server_ip) {
-                    self.cut(cluster, server_ip(victim), other);
+                    self.cut(cluster, &mut random, server_ip(victim), other);
                     if !one_way {
-                        self.cut(cluster, other, server_ip(victim));
+                        self.cut(cluster, &mut random, other, server_ip(victim));
                     }
                 }
             }
             13 => {
                 let other = (victim + 1) % count;
                 self.record(cluster, "cut between two", format_args!("{name} and s{}", other + 1));
-                self.cut(cluster, server_ip(victim), server_ip(other));
-                self.cut(cluster, server_ip(other), server_ip(victim));
+                self.cut(cluster, &mut random, server_ip(victim), server_ip(other));
+                self.cut(cluster, &mut random, server_ip(other), server_ip(victim));
             }
             14 => {
                 self.record(cluster, "slow network", "all");
-                let (loss, latency) = (below(100), between(5, 150));
+                let (loss, latency) = (random.below(100), random.between(5, 150));
                 cluster.kernel.network.change_default_link(|way| {
                     way.loss = loss;
                     way.latency.1 = latency;
                     way.bytes_per_milli = 2000;
                 });
-                self.schedule(cluster, between(1000, 6000), Recovery::ResetDefaultLink);
+                self.schedule(cluster, random.between(1000, 6000), Recovery::ResetDefaultLink);
             }
             15 => {
                 let other = (victim + 1) % count;
@@ -164,17 +189,17 @@ impl Nemesis {
                 cluster.kernel.network.reset_connections(a, b);
             }
             16 => {
-                let length = between(100, 2500);
+                let length = random.between(100, 2500);
                 self.record(cluster, "disk stalls", &name);
                 cluster.servers[victim].disk.stall(length);
             }
             17 if is_up => {
                 self.record(cluster, "disk full", &name);
                 cluster.servers[victim].disk.fill();
-                self.schedule(cluster, between(1000, 5000), Recovery::FreeDisk(victim));
+                self.schedule(cluster, random.between(1000, 5000), Recovery::FreeDisk(victim));
             }
             18 if self.operator.is_idle() => {
-                let is_dead = below(2) == 0;
+                let is_dead = random.below(2) == 0;
                 let what = if is_dead { "disk lost" } else { "server taken out" };
                 self.record(cluster, what, &name);
                 if is_dead {
@@ -182,25 +207,29 @@ impl Nemesis {
                 }
                 self.operator.replace(cluster, victim);
             }
-            19 if is_up && self.operator.is_idle() && cluster.servers[victim].disk.flip_bit() => {
+            19 if is_up
+                && self.operator.is_idle()
+                && cluster.servers[victim].disk.flip_bit(&mut random) =>
+            {
                 self.record(cluster, "disk rots", &name);
                 cluster.crash(victim, false);
                 self.operator.watch(victim);
-                self.schedule(cluster, between(0, 3000), Recovery::Start(victim));
+                self.schedule(cluster, random.between(0, 3000), Recovery::Start(victim));
             }
             20 => {
                 self.record(cluster, "clock", &name);
-                cluster.kernel.drift(host, below(200_000) as i64 - 100_000);
+                cluster.kernel.drift(host, random.below(200_000) as i64 - 100_000);
                 cluster
                     .kernel
-                    .set_skew(host, below(CLOCK_SKEW_MS * 2) as i64 - CLOCK_SKEW_MS as i64);
-                self.schedule(cluster, between(2000, 10_000), Recovery::ResetClock(victim));
+                    .set_skew(host, random.below(CLOCK_SKEW_MS * 2) as i64 - CLOCK_SKEW_MS as i64);
+                self.schedule(cluster, random.between(2000, 10_000), Recovery::ResetClock(victim));
             }
             27 => {
                 self.record(cluster, "clocks of all", "all");
                 // Enough to be corrected; more would only make up for more runs of a schedule.
-                let wrong = (CLOCK_DIFFERENCE_MS * 3 / 2) as i64 * [-1, 1][below(2) as usize];
-                let lasts = between(2000, 10_000);
+                let wrong =
+                    (CLOCK_DIFFERENCE_MS * 3 / 2) as i64 * [-1, 1][random.below(2) as usize];
+                let lasts = random.between(2000, 10_000);
                 for number in 0..count {
                     cluster.kernel.set_skew(cluster.servers[number].host, wrong);
                     self.schedule(cluster, lasts, Recovery::ResetClock(number));
@@ -210,44 +239,45 @@ impl Nemesis {
             21 | 22 => {
                 self.record(cluster, "cut off from the ensemble", &name);
                 for source in (0..ensemble::SERVERS).map(ensemble::server_ip) {
-                    self.cut(cluster, server_ip(victim), source);
-                    self.cut(cluster, source, server_ip(victim));
+                    self.cut(cluster, &mut random, server_ip(victim), source);
+                    self.cut(cluster, &mut random, source, server_ip(victim));
                 }
             }
             23 => {
                 let other = (victim + 1) % count;
                 self.record(cluster, "slow link", format_args!("{name} and s{}", other + 1));
                 let (a, b) = (cluster.kernel.ip(host), server_ip(other).into());
-                let latency = (between(0, 20), between(20, 400));
-                let slow = LinkProfile { latency, loss: below(50), bytes_per_milli: 500 };
+                let latency = (random.between(0, 20), random.between(20, 400));
+                let slow = LinkProfile { latency, loss: random.below(50), bytes_per_milli: 500 };
                 cluster.kernel.network.set_link(a, b, Some(slow));
-                self.schedule(cluster, between(1000, 8000), Recovery::ResetLink(a, b));
+                self.schedule(cluster, random.between(1000, 8000), Recovery::ResetLink(a, b));
             }
             24 | 25 => {
                 // One that writes variables, or a session.
-                let client = [10, 0, 2 + below(2) as u8, 1 + below(CLIENTS) as u8];
+                let client = [10, 0, 2 + random.below(2) as u8, 1 + random.below(CLIENTS) as u8];
                 self.record(cluster, "client cut off", IpAddr::from(client));
-                let from_all = below(2) == 0;
+                let from_all = random.below(2) == 0;
                 for server in (0..count).filter(|server| from_all || *server == victim) {
-                    self.cut(cluster, client, server_ip(server));
-                    self.cut(cluster, server_ip(server), client);
+                    self.cut(cluster, &mut random, client, server_ip(server));
+                    self.cut(cluster, &mut random, server_ip(server), client);
                 }
             }
-            _ => {
-                if let Some(consensus) = cluster.consensus(victim).cloned() {
-                    self.record(cluster, "leadership handed over", &name);
-                    cluster.kernel.run_on(host, async move {
-                        let _ = consensus.transfer_leadership(None).await;
-                    });
-                }
+            26 => {
+                let Some(consensus) = cluster.consensus(victim).cloned() else { return false };
+                self.record(cluster, "leadership handed over", &name);
+                cluster.kernel.run_on(host, async move {
+                    let _ = consensus.transfer_leadership(None).await;
+                });
             }
+            _ => return false,
         }
+        true
     }
 
-    fn cut(&mut self, cluster: &Cluster, from: [u8; 4], to: [u8; 4]) {
+    fn cut(&mut self, cluster: &Cluster, random: &mut FaultRandom, from: [u8; 4], to: [u8; 4]) {
         let (from, to) = (from.into(), to.into());
         cluster.kernel.network.cut(from, to);
-        self.schedule(cluster, between(200, 5000), Recovery::Reconnect(from, to));
+        self.schedule(cluster, random.between(200, 5000), Recovery::Reconnect(from, to));
     }
 }
 

@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use orch::net::{self, Connection, Listen, Listener, Net};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::deliveries;
 use super::random::below;
 
 /// The only name in DNS.
@@ -220,10 +221,11 @@ impl NetworkState {
                 self.reset(id, wake);
                 continue;
             }
-            while pipe.sent.front().is_some_and(|(at, _)| *at <= now) {
-                match pipe.sent.pop_front() {
-                    Some((_, Some(bytes))) => pipe.arrived.push_back(bytes),
-                    _ => pipe.ended = true,
+            while let Some((_, bytes)) = pipe.sent.pop_front_if(|(at, _)| *at <= now) {
+                deliveries::record(now, from, to, bytes.as_deref());
+                match bytes {
+                    Some(bytes) => pipe.arrived.push_back(bytes),
+                    None => pipe.ended = true,
                 }
             }
             wake.extend(pipe.reader.take());

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use orch::clock;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 thread_local! {
     static SEED: Cell<u64> = const { Cell::new(0) };
@@ -30,4 +30,32 @@ pub fn below(bound: u64) -> u64 {
 /// A duration of `min..max` milliseconds.
 pub fn between(min: u64, max: u64) -> Duration {
     Duration::from_millis(min + below(max - min))
+}
+
+/// The random numbers of one source of faults. The product, the network and the clients draw from
+/// another sequence, so that a seed keeps its faults when the product changes.
+#[derive(Debug, Clone)]
+pub struct FaultRandom(u64);
+
+impl FaultRandom {
+    pub fn new(source: &str) -> Self {
+        Self(xxh3_64_with_seed(source.as_bytes(), SEED.get()))
+    }
+
+    /// A sequence for one fault. How many numbers that draws may depend on the cluster's state, and
+    /// has no effect on later faults.
+    pub fn split(&mut self) -> Self {
+        Self(!self.below(u64::MAX))
+    }
+
+    /// A number in `0..bound`.
+    pub fn below(&mut self, bound: u64) -> u64 {
+        self.0 = xxh3_64(&self.0.to_le_bytes());
+        self.0 % bound.max(1)
+    }
+
+    /// A duration of `min..max` milliseconds.
+    pub fn between(&mut self, min: u64, max: u64) -> Duration {
+        Duration::from_millis(min + self.below(max - min))
+    }
 }

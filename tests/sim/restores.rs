@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::cluster::{API, Cluster, server_addr};
 use super::http;
 use super::nemesis::Nemesis;
-use super::random::{below, between};
+use super::random::FaultRandom;
 use super::run::{CLIENTS, RECOVERY_TIMEOUT, start_clients};
 use super::sessions::{self, Ledger};
 
@@ -37,15 +37,17 @@ pub fn run(cluster: &mut Cluster, nemesis: &mut Nemesis) -> u64 {
     let (is_busy, restored) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
     let (mut next, end) = (cluster.kernel.now, cluster.kernel.now + STORM);
     let mut saved = None;
+    let mut random = FaultRandom::new("restores");
     while cluster.kernel.now < end {
         if cluster.kernel.now >= next && !is_busy.load(Ordering::Relaxed) {
-            next = cluster.kernel.now + between(300, 2000);
+            next = cluster.kernel.now + random.between(300, 2000);
             if let Some(file) = std::mem::replace(&mut saved, save(cluster)) {
                 is_busy.store(true, Ordering::Relaxed);
                 let (api, is_busy, restored) =
                     (cluster.client(host), is_busy.clone(), restored.clone());
-                let addr = server_addr(below(servers as u64) as usize, API);
-                let path = if below(4) == 0 { "/v1/snapshot?keep_zk=true" } else { "/v1/snapshot" };
+                let addr = server_addr(random.below(servers as u64) as usize, API);
+                let path =
+                    if random.below(4) == 0 { "/v1/snapshot?keep_zk=true" } else { "/v1/snapshot" };
                 cluster.kernel.run_on(host, async move {
                     let kind = "content-type: application/octet-stream\r\n";
                     let answer = http::exchange(

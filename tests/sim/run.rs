@@ -15,12 +15,14 @@ use super::agents::Fleet;
 use super::autoscale;
 use super::cluster::{Cluster, Setup};
 use super::declared;
+use super::deliveries::{self, DeliveryHashes};
 use super::framework;
 use super::http::Client;
 use super::kernel::{HostId, SimContext, with_context};
 use super::migration::Migration;
 use super::nemesis::Nemesis;
 use super::notifications;
+use super::probes::{self, Probe};
 use super::random::{has_workload, set_seed};
 use super::registers::{self, History};
 use super::restores;
@@ -103,14 +105,23 @@ pub const EXPECTED_RARELY: [&str; 4] = [
 ];
 
 /// How a seed is to be run.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct RunOptions {
+    pub seed: u64,
     /// Duration of the storm, in virtual time.
     pub storm: Duration,
     /// The trace is printed as it comes.
     pub live_trace: bool,
     /// The trace includes all of Raft's log messages.
     pub with_raft: bool,
+    /// The seed only checks the simulation itself.
+    pub probe: Option<Probe>,
+}
+
+impl RunOptions {
+    pub fn new(seed: u64, storm: Duration) -> Self {
+        Self { seed, storm, live_trace: false, with_raft: false, probe: None }
+    }
 }
 
 /// The result of a seed.
@@ -120,11 +131,26 @@ pub struct SeedOutcome {
     pub counts: BTreeMap<String, u64>,
     /// Index and checksum of all servers' state at the end.
     pub state: (u64, u64),
+    pub deliveries: DeliveryHashes,
+}
+
+impl SeedOutcome {
+    /// Checks that another run of the same seed has been the same.
+    pub fn require_equal(&self, again: &Self, seed: u64) -> Result<(), SeedFailure> {
+        let why = match self.deliveries.first_difference(&again.deliveries) {
+            Some(second) => format!("two runs of it differ, first in {second}"),
+            None if self != again => format!("two runs of it end differently:\n{self}\n{again}"),
+            None => return Ok(()),
+        };
+        Err(SeedFailure { seed, why, trace: String::new() })
+    }
 }
 
 impl fmt::Display for SeedOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "entry {}, checksum {:016x}", self.state.0, self.state.1)?;
+        let (entry, checksum) = self.state;
+        let deliveries = self.deliveries.last();
+        writeln!(f, "entry {entry}, checksum {checksum:016x}, deliveries {deliveries:016x}")?;
         for (what, count) in &self.counts {
             writeln!(f, "{count:>12}  {what}")?;
         }
@@ -159,7 +185,8 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
 }
 
 /// Runs a seed on this thread.
-pub fn seed(seed: u64, plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
+pub fn seed(plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
+    let seed = plan.seed;
     set_seed(seed);
     framework::reset(seed);
     with_context(|scene| *scene = SimContext::default());
@@ -172,7 +199,10 @@ pub fn seed(seed: u64, plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
         _ => Setup::Insecure,
     };
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        tracing::subscriber::with_default(subscriber, || storm_and_calm(setup, plan, &trace))
+        tracing::subscriber::with_default(subscriber, || match plan.probe {
+            Some(probe) => probes::run(probe, plan.storm, &trace),
+            None => storm_and_calm(setup, plan, &trace),
+        })
     }));
     ran.map_err(|panic| {
         let place = with_context(|scene| scene.panicked.take()).unwrap_or_default();
@@ -241,7 +271,8 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     let mut nemesis = Nemesis::new(&mut cluster);
     let mut upgrade = Upgrade::new(&cluster, plan.storm);
     let end = cluster.kernel.now + plan.storm;
-    while cluster.kernel.now < end {
+    let latest_end = end + plan.storm;
+    while cluster.kernel.now < if upgrade.needs_storm() { latest_end } else { end } {
         nemesis.tick(&mut cluster);
         fleet.tick(&mut cluster);
         upgrade.tick(&mut cluster);
@@ -305,8 +336,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     let mut counts = nemesis.done.clone();
     counts.insert("clusters of five", (count == 5).into());
     counts.insert("snapshots restored", restored.unwrap_or_default());
-    counts.insert("clusters upgraded", upgraded.is_some().into());
-    counts.insert("servers upgraded in the calm", upgraded.unwrap_or_default());
+    counts.extend(upgraded);
     let was_set = cluster.read(|state| state.time_set().index > 0);
     counts.insert("clusters whose time was set", was_set.into());
     counts.insert("alerts delivered", delivered);
@@ -331,5 +361,5 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     if setup == Setup::Declared {
         declared::lose_majority(&mut cluster);
     }
-    SeedOutcome { counts, state }
+    SeedOutcome { counts, state, deliveries: deliveries::take() }
 }

@@ -34,6 +34,8 @@ struct KnownData {
     /// The origin of the last copy that the cluster has had a record of.
     identity: Option<VolumeIdentity>,
     is_missing: bool,
+    /// The format is one of those that have records of volumes, and moves.
+    has_records: bool,
     /// A reset was requested since.
     is_given_up: bool,
     /// The name, node and identity of the recorded copy.
@@ -55,6 +57,7 @@ pub fn observe(state: &State) {
     let volume = state.volumes().get(&id);
     let copies = || volume.iter().flat_map(|volume| volume.copies.values());
     KNOWN.with_borrow_mut(|known| {
+        known.has_records = state.format() >= 4;
         known.is_missing = copies().any(|copy| copy.is_gone());
         let current = volume.and_then(|volume| volume.kept_copies().next());
         known.current = current.map(|(at, copy)| {
@@ -158,6 +161,9 @@ async fn operate(api: Client, servers: usize) {
         });
         if moves_often() {
             (job["priority"], job["shutdown_delay"]) = (json!(90), json!("0s"));
+        }
+        if !KNOWN.with_borrow(|known| known.has_records) {
+            job["volumes"] = json!([{ "source": "rows", "target": "/data" }]);
         }
         send("POST", "/v1/jobs".into(), job).await;
         sleep(between(2000, 5000)).await;

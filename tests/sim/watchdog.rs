@@ -52,8 +52,8 @@ pub fn record_progress(now: Duration) {
     NOW.with_borrow(|known| known.store(now.as_millis() as u64, Ordering::Relaxed));
 }
 
-/// Polls until a seed is stuck, and passes that to `report`.
-pub fn monitor(report: impl Fn(&SeedFailure)) {
+/// Polls until a seed is stuck.
+pub fn wait_until_stuck() -> SeedFailure {
     loop {
         std::thread::sleep(POLL_INTERVAL);
         let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,8 +66,7 @@ pub fn monitor(report: impl Fn(&SeedFailure)) {
             }
             let at = Duration::from_millis(now).as_secs_f64();
             let why = format!("a task does not come to rest at {at:.3}");
-            report(&SeedFailure { seed: *seed, why, trace: watched.trace.text() });
-            return;
+            return SeedFailure { seed: *seed, why, trace: watched.trace.text() };
         }
     }
 }

@@ -122,10 +122,6 @@ impl MemberClient {
                 .keep_alive_timeout(timeout)
                 .keep_alive_while_idle(while_idle);
         }
-        if crate::clock::is_seeded() {
-            // h2 forgets cancelled streams by the real clock, and then answers their late frames.
-            endpoint = endpoint.http2_reset_stream_duration(Duration::MAX);
-        }
         Ok(endpoint)
     }
 
