@@ -145,8 +145,14 @@ const LICENCES: &[&str] = &[
 fn identifiers_use_the_usual_terms() {
     let mut faults = Vec::new();
     for file in sources() {
-        for (line, code) in without_comments_and_strings(&file.text).lines().enumerate() {
-            for name in code.split(|c: char| !c.is_alphanumeric() && c != '_') {
+        let code = without_comments_and_strings(&file.text);
+        // A name is reported once for each file.
+        let mut seen = BTreeSet::new();
+        for (line, code) in code.lines().enumerate() {
+            for name in code.trim().split(|c: char| !c.is_alphanumeric() && c != '_') {
+                if name.is_empty() || !seen.insert(name) {
+                    continue;
+                }
                 let is_serialized = SERIALIZED.iter().any(|(known, places)| {
                     name == *known && places.iter().any(|place| file.relative.starts_with(place))
                 });

@@ -8,9 +8,12 @@ const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.mi
 /** Whether everybody can use the page as it is now. */
 export async function accessible(page) {
   await page.evaluate(`globalThis.axe || (() => { ${axe} })()`);
-  const { violations } = await page.evaluate(() =>
-    globalThis.axe.run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'] }),
-  );
+  // Describing each element that passes, and sending that here, would take longer than the check.
+  const violations = await page.evaluate(async () => {
+    const runOnly = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'];
+    const results = await globalThis.axe.run({ runOnly, resultTypes: ['violations'] });
+    return results.violations;
+  });
   const told = violations.flatMap(({ id, help, nodes }) =>
     nodes.slice(0, 3).map(({ html, any }) => `${id}: ${help}\n  ${html}\n  ${any[0]?.message}`),
   );

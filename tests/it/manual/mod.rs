@@ -177,6 +177,7 @@ fn the_readme_s_figures_are_those_of_the_manual() {
 fn links_lead_somewhere() {
     let mut faults = Vec::new();
     let mut followed = 0;
+    let mut anchors = std::collections::BTreeMap::new();
     for document in documents() {
         for (event, line) in document.events() {
             let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
@@ -191,7 +192,11 @@ fn links_lead_somewhere() {
             };
             let there = match (target.exists(), anchor) {
                 (there, "") => there,
-                (there, anchor) => there && Document::read(&target).anchors().contains(anchor),
+                (false, _) => false,
+                (true, anchor) => anchors
+                    .entry(target)
+                    .or_insert_with_key(|target| Document::read(target).anchors())
+                    .contains(anchor),
             };
             if !there {
                 faults.push(format!("{}:{line}: {dest_url} does not exist", document.name()));
