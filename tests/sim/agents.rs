@@ -13,6 +13,7 @@ use orch::auth::config::Config as Security;
 use orch::env::Env;
 use orch::model::access::MemberRole;
 use orch::model::allocation::AllocStatus;
+use orch::model::gpu::MODEL_ATTRIBUTE;
 use orch::model::name::NodeName;
 use orch::model::run::RunStatus;
 use orch::node::join_agent;
@@ -195,7 +196,7 @@ impl Fleet {
         let servers = (0..cluster.servers.len()).map(|server| server_addr(server, RPC).to_string());
         let config = Config {
             // Nothing of the real machine may be seen: one seed decides everything.
-            attributes: ["os", "arch", "kernel", "hostname", "cpus"]
+            attributes: ["os", "arch", "kernel", "hostname", "cpus", MODEL_ATTRIBUTE]
                 .map(|key| (key.to_owned(), "simulated".to_owned()))
                 .into(),
             runtime: agent::RuntimeChoice::Docker,

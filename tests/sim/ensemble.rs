@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::cluster::Cluster;
 use super::kernel::HostId;
 use super::learner_handler;
-use super::random::{FaultRandom, below, between};
+use super::random::{FaultRandom, below};
 
 pub const SERVERS: usize = 3;
 /// Sessions that continue on orch after the cutover.

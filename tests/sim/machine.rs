@@ -84,6 +84,11 @@ pub struct SimTask {
 }
 
 impl SimTask {
+    fn has_ended(&self, now: Duration) -> bool {
+        let is_due = |at: Option<Duration>| matches!(at, Some(at) if at <= now);
+        is_due(self.ends_at) || is_due(self.fails_at) || is_due(self.done_at)
+    }
+
     fn exit(&self, now: Duration) -> Option<i32> {
         let ends = [(self.ends_at, 143), (self.fails_at, 1), (self.done_at, 0)];
         let due =
@@ -141,7 +146,7 @@ impl SimMachine {
     pub fn running(&self) -> Vec<(TaskKey, SimTask)> {
         let now = with_context(|scene| scene.now);
         let tasks = self.lock();
-        let runs = tasks.known.iter().filter(|(_, task)| task.exit(now).is_none());
+        let runs = tasks.known.iter().filter(|(_, task)| !task.has_ended(now));
         runs.map(|(key, task)| (key.clone(), task.clone())).collect()
     }
 
@@ -322,16 +327,17 @@ impl Runtime for SimEngine {
                 let now = with_context(|scene| scene.now);
                 let ended: Vec<(TaskKey, String)> = {
                     let tasks = self.machine.lock();
-                    let own = tasks
-                        .known
-                        .iter()
-                        .filter(|(_, task)| task.owner == *owner && task.runtime == self.name);
-                    let ended = own.filter(|(_, task)| task.exit(now).is_some());
+                    let ended = tasks.known.iter().filter(|(_, task)| {
+                        task.runtime == self.name
+                            && task.has_ended(now)
+                            && !notified.contains(&task.handle)
+                            && task.owner == *owner
+                    });
                     ended.map(|(key, task)| (key.clone(), task.handle.clone())).collect()
                 };
                 for (key, handle) in ended {
-                    if notified.insert(handle) && sink.send(RuntimeNotice::Task(key)).await.is_err()
-                    {
+                    notified.insert(handle);
+                    if sink.send(RuntimeNotice::Task(key)).await.is_err() {
                         return Ok(());
                     }
                 }

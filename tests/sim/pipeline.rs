@@ -182,7 +182,9 @@ impl Pipeline {
                     );
                     run.restored_checkpoints += 1;
                 }
-                fs::write(file, &own).unwrap();
+                fs::write(&file, &own).unwrap();
+                // The kernel gives it the real time, which would become part of the archive.
+                File::open(file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
                 run.saved_checkpoints.insert(own);
                 restored.is_some()
             }

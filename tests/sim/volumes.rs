@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use orch::model::volume::{VolumeId, VolumeIdentity};
 use orch::state::State;
+use orch::state::format::Rule;
 use orch::state::volumes::CopyStatus;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -57,7 +58,7 @@ pub fn observe(state: &State) {
     let volume = state.volumes().get(&id);
     let copies = || volume.iter().flat_map(|volume| volume.copies.values());
     KNOWN.with_borrow_mut(|known| {
-        known.has_records = state.format() >= 4;
+        known.has_records = state.has(Rule::VolumeRecords);
         known.is_missing = copies().any(|copy| copy.is_gone());
         let current = volume.and_then(|volume| volume.kept_copies().next());
         known.current = current.map(|(at, copy)| {
