@@ -462,12 +462,14 @@ fn start_run(job: &str) -> Request {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_starts_on_a_log_of_format_2_with_a_fatal_entry() {
     let dir = TempDir::new().unwrap();
-    let server = open(dir.path(), "s1", &[], Tuning { format: 2, ..fast() }).await;
+    // Applying that entry takes seconds of CPU time.
+    let tuning = Tuning { propose_deadline: TIMEOUT, ..fast() };
+    let server = open(dir.path(), "s1", &[], Tuning { format: 2, ..tuning }).await;
     submit(&server, &inner_and_outer()).await;
     // Past the API, which refuses it.
     within(server.consensus.propose(start_run("outer"))).await.unwrap();
     server.kill().await;
-    let again = open(dir.path(), "s1", &[], fast()).await;
+    let again = open(dir.path(), "s1", &[], tuning).await;
     again.put("a", "b").await.unwrap();
     let state = again.consensus.views().borrow().state.clone();
     let run = state.runs().get(&"outer.1".parse().unwrap()).unwrap();
