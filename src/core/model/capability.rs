@@ -74,11 +74,11 @@ impl Capability {
             | Self::SharesGpus
             | Self::ListsVolumes
             | Self::CustomExec
-            | Self::ChecksNetworks => is_none_of(&["0.1.", "0.2."]),
+            | Self::ChecksNetworks
+            | Self::RouteRules => is_none_of(&["0.1.", "0.2."]),
             Self::DefaultWorkingDir | Self::ChecksVolumes | Self::LabelsCanaries => {
                 is_none_of(&["0.1.", "0.2.", "0.3."])
             }
-            Self::RouteRules => is_none_of(&["0.2."]),
         }
     }
 

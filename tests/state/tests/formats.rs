@@ -30,6 +30,7 @@ use crate::model::access::{
     ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
 };
 use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
+use crate::model::capability::Capabilities;
 use crate::model::certificate::{
     AcmeAccount, Certificate, CertificateOrigin, IssuanceFailure, RawBytes,
 };
@@ -122,7 +123,12 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 
 /// One example of each variant that was added after the last released format.
 pub(super) fn later_commands() -> Vec<Command> {
-    Vec::new()
+    let name = || "n1".parse().unwrap();
+    let capabilities = Capabilities::of_agent();
+    vec![
+        Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
+        ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
+    ]
 }
 
 #[test]

@@ -2693,6 +2693,8 @@ export interface components {
         };
         /** @description The details of a node. */
         NodeStatus: components["schemas"]["NodeRow"] & {
+            /** @description The names of what its agent can do; absent for releases up to 0.4, and below format 5. */
+            capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
             /** @description Its allocations that have not ended. */
             placed: components["schemas"]["AllocationRow"][];
@@ -4801,6 +4803,8 @@ export interface components {
         ProxyRow: {
             /** @description Its host, or the address on which it listens. */
             address: string;
+            /** @description The names of what it can do; absent for releases up to 0.4. */
+            capabilities?: string[] | null;
             /**
              * Format: int32
              * @description Open connections of clients.

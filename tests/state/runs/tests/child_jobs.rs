@@ -101,7 +101,7 @@ fn a_timeout_or_a_cancel_stops_the_batch_job_and_a_paused_run_waits() {
 
 #[test]
 fn a_run_of_format_2_finishes_in_format_3() {
-    let mut played = Played::in_format(SECOND, DAILY);
+    let mut played = Played::in_format(2, DAILY);
     played.submit(RELEASE);
     played.start_day("mon");
     played.start("release", &[("ship", Value::Bool(false))]).unwrap();

@@ -7,7 +7,7 @@ use crate::state::Request;
 #[test]
 fn runs_and_their_children_continue_a_trace_from_format_3_on() {
     let trace = Some(SpanContext { trace: (1, u64::MAX), span: 3, sampled: true });
-    for format in [SECOND, FORMAT] {
+    for format in [2, FORMAT] {
         let mut played = Played::in_format(format, "job: inner\nsteps: { a: { run: env } }\n");
         played.submit("job: outer\nsteps: { call: { job: inner } }\n");
         let start = RunChange::Start {
@@ -22,7 +22,7 @@ fn runs_and_their_children_continue_a_trace_from_format_3_on() {
         played.work();
         let (outer, inner) = (played.run("outer.1"), played.run("inner.1"));
         let step = Some(played.state.step_span(&outer, 0));
-        let expected = if format == SECOND { (None, None) } else { (trace, step) };
+        let expected = if format == 2 { (None, None) } else { (trace, step) };
         assert_eq!((outer.trace, inner.trace), expected);
     }
 }
