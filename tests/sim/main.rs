@@ -69,10 +69,11 @@ use self::run::{RunOptions, SeedFailure, SeedOutcome};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What `scripts/test` runs. Each runs for at least 60 simulated seconds.
-const FIXED_SEEDS: &[u64] = &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 19, 111];
+/// What `scripts/test` runs. Each runs for at least 60 simulated seconds. The longest come first, so
+/// that all cores are busy until the end.
+const FIXED_SEEDS: &[u64] = &[7, 30, 10, 2, 3, 4, 14, 6, 21, 11];
 /// Those of them that run twice, and must give the same trace.
-const REPEATED_SEEDS: [u64; 3] = [2, 4, 7];
+const REPEATED_SEEDS: [u64; 3] = [2, 7, 10];
 /// The simulated seconds of their storm.
 const FIXED_STORM: &str = "40";
 

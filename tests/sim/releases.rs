@@ -115,8 +115,18 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
             secret = made.and_then(|made| Some(made["secret"].as_str()?.to_owned()));
             continue;
         };
+        // Random answers rarely come while a gate waits, so this one follows the start of a run.
+        let rejects = has_workload("rejections", 3) && below(3) == 0;
+        let hook = format!("/v1/hooks/{RELEASE}");
+        if rejects {
+            request(client, Some(secret), ("POST", &hook), &Value::Null).await;
+        }
         let path = format!("/v1/runs?job={RELEASE}&limit=3");
         let runs = request(client, None, ("GET", &path), &Value::Null).await.unwrap_or_default();
+        if rejects {
+            let path = format!("/v1/runs/{RELEASE}.{}/answer", runs["items"][0]["run"]);
+            request(client, None, ("POST", &path), &json!({ "step": "veto", "yes": false })).await;
+        }
         let number = runs["items"][below(3) as usize]["run"].as_u64().unwrap_or(1);
         let of_run = |verb: &str| format!("/v1/runs/{RELEASE}.{number}/{verb}");
         let control = |action: &str, now: bool| {
@@ -125,8 +135,7 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
         };
         let (method, path, body) = match below(19) {
             0 | 1 => {
-                let path = format!("/v1/hooks/{RELEASE}");
-                request(client, Some(secret), ("POST", &path), &Value::Null).await;
+                request(client, Some(secret), ("POST", &hook), &Value::Null).await;
                 continue;
             }
             2 => ("PUT", format!("/v1/variables/{RELEASE}"), json!(below(1000))),
