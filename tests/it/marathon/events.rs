@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::stream::Stream;
 use super::{each, sleeper, start};
+use crate::support::LONG;
 
 /// Fails unless the events have these types in this order, among others.
 #[track_caller]
@@ -89,7 +90,9 @@ fn clients_that_never_read_hold_nobody_up() {
 
 #[test]
 fn a_stream_that_falls_behind_the_kept_events_is_closed() {
-    let (cluster, marathon) = start(&[]);
+    let (cluster, mut marathon) = start(&[]);
+    // A change of 250 apps takes seconds of CPU time.
+    marathon.http = marathon.http.timeout(LONG);
     let stream = Stream::open(&marathon, "");
     // The plans fill the socket, and each app is several events.
     let env = json!({ "FILL": "x".repeat(30_000) });
