@@ -56,7 +56,7 @@ pub enum Capability {
 }
 
 impl Capability {
-    /// Whether an agent or a proxy has it whose set is absent. These are the answers of release
+    /// Whether an agent or a proxy has it whose set is absent. For agents these are the answers of
     /// 0.4.0, and `apply` depends on them, so they never change: a later capability is `false`.
     pub(super) fn is_derived(self, version: &str, attributes: &BTreeMap<String, String>) -> bool {
         let is_none_of = |releases: &[&str]| !releases.iter().any(|one| version.starts_with(one));

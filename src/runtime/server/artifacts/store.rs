@@ -324,7 +324,7 @@ fn parse_header(text: &[u8]) -> Option<v1::FileHeader> {
 }
 
 /// The time since a file was changed; zero if unknown.
-#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+#[expect(clippy::disallowed_methods, reason = "always zero at the simulation's earlier date")]
 fn age(path: &Path, now: Timestamp) -> Duration {
     let changed = fs::metadata(path).and_then(|data| data.modified()).ok();
     let changed = changed.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
