@@ -21,7 +21,7 @@ pub fn check_set(step: &JobStep, target: &JobSpec) -> Result<(), String> {
             (_, Value::Text(_)) => Some((key.clone(), "1".into())),
             _ => Some((key.clone(), value.clone())),
         };
-        return apply_set(target, step.set.iter().filter_map(example).collect(), false).map(drop);
+        return apply_set(target, step.set.iter().filter_map(example).collect(), true).map(drop);
     };
     for (name, value) in &step.set {
         let input = workflow.inputs.get(name);
