@@ -18,7 +18,14 @@ fn answer(mut stream: UnixStream) -> std::io::Result<()> {
     let body = match path.split('?').next().unwrap_or_default() {
         "/version" | "/v1.41/version" => json!({ "Version": "20.10.1", "ApiVersion": "1.41" }),
         "/v1.41/info" => json!({ "MemoryLimit": false, "CpuCfsQuota": true }),
+        // The host is so busy that a list of all containers never ends.
+        "/v1.41/containers/json" if !path.contains("filters=") => loop {
+            std::thread::park();
+        },
         "/v1.41/containers/json" => json!([]),
+        "/v1.41/volumes" if !path.contains("filters=") => {
+            json!({ "Volumes": [{ "Name": "data", "Driver": "local" }] })
+        }
         // Nothing ever happens.
         "/v1.41/events" => {
             stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\r\n")?;
@@ -36,8 +43,8 @@ fn answer(mut stream: UnixStream) -> std::io::Result<()> {
     )
 }
 
-#[test]
-fn a_node_says_which_limits_its_kernel_does_not_hold() {
+/// A cluster whose node `n1` has the engine of [`answer`].
+fn start_with_stand_in() -> Cluster {
     let mut cluster = Cluster::start(1);
     let socket = cluster.path().join("engine");
     let listener = UnixListener::bind(&socket).unwrap();
@@ -48,6 +55,18 @@ fn a_node_says_which_limits_its_kernel_does_not_hold() {
     });
     let path = socket.display().to_string();
     cluster.agent("n1", &["--runtime", "docker", "--docker-socket", &path]);
+    cluster
+}
+
+#[test]
+fn volumes_are_listed_without_a_list_of_all_containers() {
+    let listed = start_with_stand_in().orch(&["volume", "ls"]).ok().to_string();
+    assert!(!listed.contains("did not answer"), "{listed}");
+}
+
+#[test]
+fn a_node_says_which_limits_its_kernel_does_not_hold() {
+    let cluster = start_with_stand_in();
     let node = cluster.orch(&["node", "status", "n1", "-o", "json"]).ok().json();
     assert_eq!(node["attributes"]["docker.limits"], "not enforced: memory", "{node}");
 }

@@ -162,16 +162,25 @@ impl Client {
         size: bool,
         filters: &[(String, Vec<String>)],
     ) -> Result<Vec<ContainerSummary>, RuntimeError> {
+        let mut rows = self.list_whole_rows(all, size, filters).await?;
+        rows.iter_mut().for_each(sanitize_row);
+        read(Value::Array(rows))
+    }
+
+    /// Like [`Self::list`], with all fields as the engine gives them.
+    pub(super) async fn list_whole_rows(
+        &self,
+        all: bool,
+        size: bool,
+        filters: &[(String, Vec<String>)],
+    ) -> Result<Vec<Value>, RuntimeError> {
         let mut wanted = Map::new();
         for (key, values) in filters {
             wanted.insert(key.clone(), json!(values));
         }
         let wanted = Value::Object(wanted).to_string();
         let wanted = utf8_percent_encode(&wanted, NON_ALPHANUMERIC);
-        let path = format!("/containers/json?all={all}&size={size}&filters={wanted}");
-        let mut rows: Vec<Value> = self.get(&path).await?;
-        rows.iter_mut().for_each(sanitize_row);
-        read(Value::Array(rows))
+        self.get(&format!("/containers/json?all={all}&size={size}&filters={wanted}")).await
     }
 
     pub(super) async fn inspect(

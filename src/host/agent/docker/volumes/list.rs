@@ -24,6 +24,8 @@ const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
 /// Older engines refuse a measurement during that of another client.
 const SIZES_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// So many of the longest names fit into a URL.
+const NAMES_PER_FILTER: usize = 64;
 
 type Sizes = Arc<BTreeMap<String, u64>>;
 type Measurement = Shared<BoxFuture<'static, Sizes>>;
@@ -79,6 +81,23 @@ async fn has_creation_times(engine: &Engine) -> Result<bool, RuntimeError> {
     Ok(is_podman || minor >= Some(42))
 }
 
+/// The names of all volumes of the running containers that mount one of these. It does not list all
+/// containers: with containerd's image store, the engine looks up the image of each one that it lists,
+/// which takes many seconds on a busy host.
+async fn mounted_names(
+    engine: &Engine,
+    volumes: &[EngineVolume],
+) -> Result<BTreeSet<String>, RuntimeError> {
+    let mut mounted = BTreeSet::new();
+    for some in volumes.chunks(NAMES_PER_FILTER) {
+        let names = some.iter().map(|volume| volume.name.clone()).collect();
+        let running = engine.list_whole_rows(false, false, &[("volume".to_owned(), names)]).await?;
+        let mounts = running.iter().flat_map(|container| items(&container["Mounts"]));
+        mounted.extend(mounts.filter_map(|mount| mount["Name"].as_str()).map(str::to_owned));
+    }
+    Ok(mounted)
+}
+
 impl Docker {
     /// The volume with this name; all if it is empty.
     pub(in crate::docker) async fn list_volumes(
@@ -108,12 +127,10 @@ impl Docker {
         if volumes.is_empty() {
             return Ok(volumes);
         }
-        let running: Value = engine.get("/containers/json").await?;
-        let mounts = items(&running).flat_map(|container| items(&container["Mounts"]));
-        let mounted: BTreeSet<_> = mounts.filter_map(|mount| mount["Name"].as_str()).collect();
+        let mounted = mounted_names(engine, &volumes).await?;
         let sizes = if with_sizes { sizes(engine).await } else { Sizes::default() };
         for volume in &mut volumes {
-            volume.mounted = mounted.contains(volume.name.as_str());
+            volume.mounted = mounted.contains(&volume.name);
             volume.size = sizes.get(&volume.name).copied();
         }
         Ok(volumes)
