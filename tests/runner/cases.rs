@@ -43,6 +43,11 @@ fn hangs_once() {
     }
 }
 
+#[test]
+fn exits_early() {
+    std::process::exit(0);
+}
+
 /// The orphan is killed at its limit of one CPU second.
 #[test]
 fn leaves_an_orphan() {

@@ -102,6 +102,18 @@ class Runs(unittest.TestCase):
         texts = ["crashes_once: test abort", "hangs_once: test timeout", "2 failed"]
         self.assertNotIn("RETRIED", self.check(["crashes", "hangs"], retries, 1, *texts))
 
+    def test_a_test_that_exits_with_0_has_not_passed(self) -> None:
+        self.check(["exits_early"], "", 1, "exits_early counts as passed, but has not run")
+
+    def test_no_setting_lets_a_test_pass_or_leaves_it_out(self) -> None:
+        path = Path(".config/nextest.toml")
+        settings = path.read_text()
+        self.addCleanup(path.write_text, settings)
+        path.write_text(settings.replace("after = 1 }", 'after = 1, on-timeout = "pass" }'))
+        self.check(["hangs_once"], "", 1, "hangs_once counts as passed, but has not run")
+        path.write_text(settings.replace("fail-fast", 'default-filter = "test(passes)"\nfail-fast'))
+        self.check(["passes", "fails_always"], "", 1, "1 failed")
+
     def test_a_run_without_tests_fails(self) -> None:
         self.check(["no_such_test"], "", 1, "no test is selected")
         self.check(["--no-such-option"], "", 1, "cargo nextest list has exit code")

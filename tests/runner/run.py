@@ -21,10 +21,15 @@ from xml.etree import ElementTree
 
 RETRIES = Path("tests/retries.toml")
 BLACK_BOX_BINARY = "orch::it"
+# Only the arguments select tests, and no setting does.
+ALL_TESTS = "--ignore-default-filter"
 # The exit code of cargo-nextest if tests have failed.
 TESTS_FAILED = 100
 # How the type of a failure begins if the test has neither crashed nor timed out.
 PANICKED = "test failure with exit code 101"
+# What a test binary prints after its one test has returned.
+PASSED = "test result: ok. 1 passed;"
+HARMLESS_TAGS = ("system-out", "system-err", "properties")
 PANIC = re.compile(
     r"^thread '([^\n]*?)'[^\n]* panicked at .*?(?=^stack backtrace:|^note: run with|^thread '|\Z)",
     re.MULTILINE | re.DOTALL,
@@ -125,17 +130,21 @@ def read_results(directory: Path) -> Results:
         results.seconds[test] = float(case.attrib["time"])
         output = case.findtext("system-out", "") + case.findtext("system-err", "")
         # Also a test that cargo-nextest itself has skipped or retried has not passed.
-        for child in case:
-            if child.tag not in ("system-out", "system-err", "properties"):
-                kind = child.get("type", child.tag)
-                results.failures.append(Failure(test, kind, output, child.text or ""))
-                break
+        faults = [child for child in case if child.tag not in HARMLESS_TAGS]
+        if faults:
+            kind = faults[0].get("type", faults[0].tag)
+            results.failures.append(Failure(test, kind, output, faults[0].text or ""))
+        elif PASSED not in output:
+            raise RunError(
+                f"{test} counts as passed, but has not run to its end: it has called exit, "
+                "or .config/nextest.toml lets a timeout pass or stores no output"
+            )
     return results
 
 
 def list_tests(arguments: list[str]) -> dict[Test, bool]:
     """Builds the tests. Returns all of them, each with whether the arguments select it."""
-    command = ["cargo", "nextest", "list", "--message-format", "json", *arguments]
+    command = ["cargo", "nextest", "list", "--message-format", "json", ALL_TESTS, *arguments]
     listed = subprocess.run(command, stdout=subprocess.PIPE, check=False)
     if listed.returncode != 0:
         raise RunError(f"cargo nextest list has exit code {listed.returncode}")
@@ -152,7 +161,7 @@ def run_nextest(directory: Path, arguments: list[str]) -> int:
     runner = directory / "cpu-time"
     subprocess.run(["cc", "-o", runner, Path(__file__).with_name("cpu-time.c")], check=True)
     (directory / "nextest.toml").write_text(f"store.dir = {json.dumps(str(directory))}")
-    command = ["cargo", "nextest", "run", "--profile", "default", "--retries", "0"]
+    command = ["cargo", "nextest", "run", "--profile", "default", "--retries", "0", ALL_TESTS]
     command += ["--tool-config-file", f"orch:{directory / 'nextest.toml'}"]
     command += ["--config", f"target.'cfg(unix)'.runner = [{json.dumps(str(runner))}]"]
     environment = os.environ | {"ORCH_TEST_TIMES": str(directory / "times")}
