@@ -135,19 +135,27 @@ impl Capabilities {
     }
 
     /// Checks a set that an agent or a proxy has sent.
-    ///
-    /// # Errors
-    /// The limit that it exceeds.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), CapabilitiesError> {
         let count = self.known.count_ones() as usize + self.unknown.len();
         if count > CAPABILITIES_MAX {
-            return Err(format!("{count} capabilities were sent; the limit is {CAPABILITIES_MAX}"));
+            return Err(CapabilitiesError::TooMany(count));
         }
         if self.unknown.iter().any(|name| name.len() > CAPABILITY_NAME_BYTES_MAX) {
-            return Err(format!("a capability's name exceeds {CAPABILITY_NAME_BYTES_MAX} bytes"));
+            return Err(CapabilitiesError::NameTooLong);
         }
         Ok(())
     }
+}
+
+/// The limit that a set of capabilities exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum CapabilitiesError {
+    /// It has too many names.
+    #[error("{0} capabilities were sent; the limit is {CAPABILITIES_MAX}")]
+    TooMany(usize),
+    /// One of its names is too long.
+    #[error("a capability's name exceeds {CAPABILITY_NAME_BYTES_MAX} bytes")]
+    NameTooLong,
 }
 
 impl From<BTreeSet<String>> for Capabilities {

@@ -155,7 +155,7 @@ pub(crate) fn node_spec(bytes: &[u8]) -> Result<NodeSpec, Status> {
         return Err(invalid(format!("attribute names must have 1 to {MAP_KEY_BYTES_MAX} bytes")));
     }
     if let Some(capabilities) = &spec.capabilities {
-        capabilities.validate().map_err(invalid)?;
+        capabilities.validate().map_err(|error| invalid(error.to_string()))?;
     }
     let (first, last) = spec.port_range;
     if first == 0 || first > last {

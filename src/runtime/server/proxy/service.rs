@@ -156,7 +156,7 @@ impl v1::proxies_server::Proxies for ProxyService {
         let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
         if let Some(capabilities) = &report.capabilities {
-            capabilities.validate().map_err(Status::invalid_argument)?;
+            capabilities.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
         }
         if access_log {
             self.reports.access_logs().register(name.as_str(), None);
