@@ -87,11 +87,10 @@ pub(crate) async fn start_run(
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let mut trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
     let state = context.newest().await?.state;
-    // Below that format, no step is cached, and no run has a time.
+    if ask.no_cache && state.has(Rule::StepCache) {
+        trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
+    }
     if state.has(Rule::RunTimes) {
-        if ask.no_cache {
-            trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
-        }
         let workflow = state.job(&job).and_then(|job| job.spec().workflow.as_ref());
         if let Some((.., schedule)) = workflow.and_then(|workflow| workflow.schedules().next()) {
             add_time(&mut trigger, RunTime::in_zone(context.clock.now(), &schedule.zone));
