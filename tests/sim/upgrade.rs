@@ -84,7 +84,7 @@ impl Upgrade {
 
     /// Whether a released format has yet to be raised, for which the storm is extended.
     pub fn needs_storm(&self) -> bool {
-        first_format() < FORMAT && self.0 != UpgradePhase::Raised
+        first_format() < FORMAT && matches!(self.0, UpgradePhase::Due(_) | UpgradePhase::Rolling(_))
     }
 
     /// Takes the step of the upgrade that is due.
