@@ -123,15 +123,18 @@ pub fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
 }
 
-/// Creates [`REPOSITORIES`] anew, until the result is dropped.
-pub fn create_repositories() -> TempDir {
+/// Creates [`REPOSITORIES`] anew, until the result is dropped. The file is locked meanwhile, so that
+/// another run on this machine waits.
+pub fn create_repositories() -> (TempDir, std::fs::File) {
     let path = Path::new(REPOSITORIES);
+    let lock = std::fs::File::create(path.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
     if path.exists() {
         std::fs::remove_dir_all(path).unwrap();
     }
     let mut builder = tempfile::Builder::new();
     builder.prefix(path.file_name().unwrap()).rand_bytes(0);
-    builder.tempdir_in(path.parent().unwrap()).unwrap()
+    (builder.tempdir_in(path.parent().unwrap()).unwrap(), lock)
 }
 
 fn releases() -> Vec<(PathBuf, Manifest)> {

@@ -191,7 +191,7 @@ fn fixture() {
     Namespace::new("fixture").enter();
     // The state keeps the ports of some test servers. Other tests never get these.
     std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "10000 19999").unwrap();
-    let repositories = create_repositories();
+    let (repositories, _lock) = create_repositories();
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let zookeeper = add_server(&mut cluster, "s1");
