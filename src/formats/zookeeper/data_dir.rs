@@ -359,6 +359,7 @@ impl TransactionReader {
 }
 
 /// The directory itself, or its subdirectory with the files.
+#[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
 fn with_files(path: &Path) -> Result<PathBuf, DataDirError> {
     let below = path.join(VERSION_DIR);
     let has_own = !files(path, SNAPSHOT)?.is_empty() || !files(path, LOG)?.is_empty();

@@ -87,6 +87,7 @@ impl SelfDrain {
         let _ = std::fs::remove_file(&self.file);
     }
 
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     async fn drain(&mut self, deadline: Millis, events: &mpsc::Sender<Event>) {
         let (mut step, mut answered_at) = (Step::Inspect, Instant::now());
         let (mut remaining, mut has_warned) = (0, false);

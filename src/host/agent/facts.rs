@@ -20,6 +20,7 @@ use crate::rpc::v1::NodeStats;
 ///
 /// # Errors
 /// The first setting that is not valid.
+#[expect(clippy::disallowed_methods, reason = "the simulation has no volume roots")]
 pub fn validate_config(config: &Config) -> Result<(), AgentError> {
     let bad = |text: String| Err(AgentError::Config(text));
     let (first, last) = config.port_range;

@@ -133,6 +133,7 @@ impl VolumeTransfer<'_> {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "no simulated job mounts a path of its host")]
     async fn inspect(&self) -> Result<(), SessionFailure> {
         let exists = self.presence().await? != VolumePresence::Absent;
         let facts =

@@ -75,6 +75,7 @@ impl AgentStore {
     }
 
     /// Whether `dir` is the data directory of an agent.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn is_in(dir: &Path) -> bool {
         dir.join(IDENTITY).exists()
     }

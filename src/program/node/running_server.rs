@@ -72,6 +72,7 @@ pub struct Server {
 
 impl Server {
     /// `hosted` are the agent and the proxy in the same process.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) async fn start(
         part: ServerPart,
         hosted: Vec<MemberId>,

@@ -229,6 +229,7 @@ async fn version_of(program: &Path) -> Result<String, String> {
     request_body = StartProgram,
     responses((status = 202)),
 )]
+#[expect(clippy::disallowed_methods, reason = "the simulation uploads no program")]
 pub(super) async fn start_program(
     State(context): State<Context>,
     Extension(rest): Extension<Arc<RestParts>>,

@@ -27,6 +27,7 @@ pub(crate) fn remove_leftovers(data_dir: &Path) {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub(super) async fn remove(path: PathBuf) {
     let removed = blocking(move || if path.exists() { remove_tree(&path) } else { Ok(()) });
     if let Err(error) = removed.await {

@@ -44,6 +44,7 @@ fn failed(why: impl ToString) -> SessionFailure {
 }
 
 /// A repository is a host path like that of a job. It may not exist yet. Blocks.
+#[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
 fn check_directory(path: &Path, roots: &[PathBuf]) -> io::Result<()> {
     let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok());
     let checked = checked_path(&existing.unwrap_or(path).to_string_lossy(), roots, None);

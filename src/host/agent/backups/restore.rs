@@ -12,6 +12,7 @@ use crate::model::backup::BackupItemKind;
 use crate::model::validate::is_volume_name;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
 
+#[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
 pub(super) async fn run(
     session: &AgentSession,
     mut worker: PendingWorker,

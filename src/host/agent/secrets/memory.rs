@@ -28,6 +28,7 @@ pub(super) struct SecretsDir {
 }
 
 impl SecretsDir {
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn of(config: &Config, file_systems: SharedFileSystems) -> Self {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let fits =

@@ -27,6 +27,7 @@ fn failed(error: io::Error) -> RuntimeError {
 impl SecretManager {
     /// Runs until it is dropped. `generation` is that of the task's order, which a change of a
     /// secret raises.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(crate) async fn run_renewal(
         self,
         (key, secrets): (TaskKey, TaskSecrets),
