@@ -47,7 +47,8 @@ use_docker() {
   [ "$2" = classic ] || is_on=true
   mkdir -p "$top/$2"
   echo "{ \"features\": { \"containerd-snapshotter\": $is_on } }" >"$top/$2/daemon.json"
-  printf '#!/bin/sh\nexec "%s" --config-file "%s" "$@"\n' "$top/bin/dockerd" "$top/$2/daemon.json" >"$top/$2/dockerd"
+  # With its small heap, the engine would collect garbage all the time.
+  printf '#!/bin/sh\nGOGC=400 exec "%s" --config-file "%s" "$@"\n' "$top/bin/dockerd" "$top/$2/daemon.json" >"$top/$2/dockerd"
   chmod +x "$top/$2/dockerd"
   PATH=$top/$2:$top/bin:$PATH
   # Not the data of the machine's own engine, which a newer one would convert.
@@ -55,11 +56,25 @@ use_docker() {
   ENGINE_DATA=/var/tmp/orch-engine-$1-$2
 }
 
+# One engine serves all tests that run at a time, and each of its answers takes many turns of dockerd
+# and containerd. So they go first: each thread, and their sessions if the kernel shares by session.
+prefer_engine() {
+  local children process
+  read -ra children <<<"$(cat "/proc/$ENGINE_PID"/task/*/children 2>/dev/null)"
+  for process in "$ENGINE_PID" "${children[@]}"; do
+    {
+      (cd "/proc/$process/task" && renice --priority -5 --pid [0-9]*) >/dev/null
+      echo -5 >"/proc/$process/autogroup"
+    } 2>/dev/null || true
+  done
+}
+
 # An engine with the tests' images: that of Debian 13, unless one runs already.
 need_test_engine() {
   [ "$(id -u)" != 0 ] || engine_answers || use_docker trixie containerd
   engine_start || fail "no Docker engine is available: $ENGINE_PROBLEM" \
     'Install one (as root: apt-get install docker.io), start it, and run this again.'
+  [ -z "$ENGINE_PID" ] || prefer_engine
   make_image orch-test-busybox:latest
   make_image orch-hello:1
 }

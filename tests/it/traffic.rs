@@ -19,7 +19,7 @@ use crate::support::{Cluster, LONG, SHORT, command, wait_until};
 const CALLERS: usize = 4;
 /// Between two calls of one caller. Each call starts a process in its container, and other tests run
 /// beside this one.
-const PAUSE: Duration = Duration::from_millis(16);
+const PAUSE: Duration = Duration::from_millis(40);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where a call can go.
