@@ -336,6 +336,7 @@ use_test_build() {
   local flags='--cfg tokio_unstable -D warnings'
   [[ ${RUSTFLAGS-} == *"$flags" ]] || export RUSTFLAGS="${RUSTFLAGS-} $flags"
   export RUSTC_WORKSPACE_WRAPPER=clippy-driver CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+  export RUSTC_WRAPPER=$PROJECT_DIR/scripts/rustc-for-tests
 }
 
 need_nextest() {
